@@ -62,12 +62,13 @@ conformance: venv packages test-packages
 venv: $(VENV)/.done
 
 # python3-venv comes with Debian's own python3 only; another python3 (PYTHON=...) brings its venv along.
+# --no-deps: the lock is complete, and Debian 12's pip takes a locked package that is asked for with extras for unlocked.
 $(VENV)/.done: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "Python 3.11 or newer is needed"'
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "installing python3-venv"; apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv; }
 	@echo "making $(VENV): $$(grep -c == requirements.lock) Python packages, once, a minute or two"
 	@$(PYTHON) -m venv $(VENV)
-	@set -o pipefail; $(BIN)/pip install --disable-pip-version-check --require-hashes -r requirements.lock \
+	@set -o pipefail; $(BIN)/pip install --disable-pip-version-check --require-hashes --no-deps -r requirements.lock \
 	  | sed -u -n -e 's/^Collecting \([^ ]*\).*/  \1/p' -e 's/^Installing .*/  installing them/p'
 	@$(BIN)/pip install -q --disable-pip-version-check --no-deps --no-build-isolation -e .
 	@touch $@
