@@ -20,8 +20,10 @@ from tests.cluster.space import Space
 @pytest.fixture
 def abrupt(cluster: Cluster, here: Space) -> Iterator[Space]:
     """Create the Deployment and Service ``abrupt``, reached by cluster address, node port and load balancer."""
+    containers = [web_container(**ABRUPT)]
     here.create(
-        deployment("abrupt", replicas=3, containers=[web_container(**ABRUPT)]), service("abrupt", type="LoadBalancer")
+        deployment("abrupt", replicas=3, containers=containers, terminationGracePeriodSeconds=30),  # the default
+        service("abrupt", type="LoadBalancer"),
     )
     here.live_pods("abrupt", 3)
     outside_address(here, "abrupt")

@@ -2,11 +2,10 @@
 
 A pod is active for spec.activeDeadlineSeconds at most, counted from when its node took it.
 
-A deleted pod serves until no node sends it new connections any more. Its deletion and its end as an endpoint reach the
-nodes at about the same time, and a program that closes its port at once would refuse whoever comes in between. So hooks
-and signals wait until the EndpointSlices that this node knows have let go of the pod, and a moment longer for the other
-nodes' rules. This is bounded, and part of the pod's grace period: with all masters down, or nobody who looks after the
-slices, it is no more than a short wait.
+A deleted pod that is an endpoint of a Service goes on serving for a short time, which is part of its grace period: a
+program that closes its port at once would refuse the connections that nodes still send it. That this node's
+EndpointSlices call it terminating does not end the wait. Other nodes may hear of it later, or be slow to load their
+rules, and a Service without a ready endpoint goes on using the terminating ones.
 
 Source: Kubernetes, "Pod Lifecycle" and the PodSpec reference.
 """
@@ -20,8 +19,7 @@ from collections.abc import Iterable
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
 
-SECONDS_MAX = 2.0
-LET_GO_SECONDS = 0.3  # for the change to reach the other nodes and their kernels
+SECONDS_MAX = 2.0  # for the change to reach the other nodes and their kernels
 LOOK_SECONDS = 0.05  # between two looks at the slices
 DEADLINE_REASON = "DeadlineExceeded"
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
@@ -33,18 +31,14 @@ def serves_at_most_until(now: float, grace_seconds: float) -> float:
 
 
 def serves_until(latest: float, pod_uid: str, slices: Iterable[EndpointSlice], now: float) -> float:
-    """Return until when the pod goes on serving: ``latest``, or sooner by what the slices say now."""
+    """Return until when the pod goes on serving: ``latest``, or ``now`` if no Service has any use for it."""
     states = [
         endpoint.conditions
         for part in slices
         for endpoint in part.endpoints
         if endpoint.target_ref is not None and endpoint.target_ref.uid == pod_uid
     ]
-    if any(state is None or state.ready is not False for state in states):
-        return latest
-    if any(state is not None and state.serving for state in states):
-        return min(latest, now + LET_GO_SECONDS)
-    return now
+    return latest if any(state is None or state.ready is not False or state.serving for state in states) else now
 
 
 def active_seconds_left(pod: Pod, now: dt.datetime) -> float:

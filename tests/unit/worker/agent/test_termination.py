@@ -31,7 +31,7 @@ def slice_of(conditions: EndpointConditions | None, uid: str = "uid-web") -> End
         ([slice_of(UNREADY)], 10.0),
         ([slice_of(READY)], 12.0),
         ([slice_of(None)], 12.0),
-        ([slice_of(ENDING)], 10.0 + termination.LET_GO_SECONDS),
+        ([slice_of(ENDING)], 12.0),
         ([slice_of(ENDING), slice_of(READY)], 12.0),
     ],
 )
@@ -39,7 +39,7 @@ def test_how_long_a_pod_serves_is_what_the_slices_say(slices: list[EndpointSlice
     assert termination.serves_until(12.0, "uid-web", slices, 10.0) == until
 
 
-async def test_sigterm_comes_when_the_endpoint_has_ended_and_a_moment_passed(autojump_clock: MockClock) -> None:
+async def test_a_terminating_endpoint_serves_nodes_that_hear_of_it_a_second_later(autojump_clock: MockClock) -> None:
     async with world() as w:
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
@@ -49,9 +49,9 @@ async def test_sigterm_comes_when_the_endpoint_has_ended_and_a_moment_passed(aut
         await trio.sleep(0.5)
         assert await w.running("uid-web"), "it is still sent connections"
         w.cluster.put(slice_of(ENDING))
-        ended = trio.current_time()
+        await trio.sleep(1.0)
+        assert await w.running("uid-web"), "another node may still send it connections"
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
-        assert trio.current_time() - ended >= termination.LET_GO_SECONDS
 
 
 async def test_nobody_who_ends_the_endpoint_holds_up_the_pod_for_long(autojump_clock: MockClock) -> None:
