@@ -43,7 +43,8 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     without session affinity. With ``external_local_only``, traffic from elsewhere to the node port and to external
     addresses goes to backends of this node and keeps its source; ``internal_local_only`` says the same of traffic to
     the cluster address. ``external_ips`` are further addresses of the Service; ``restricted_ips`` are, too, but only
-    for clients in ``source_ranges``.
+    for clients in ``source_ranges``. With ``host_addresses_only``, external addresses count only while this host has
+    them.
     """
 
     name: str
@@ -60,6 +61,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     affinity_seconds: int = 0
     external_local_only: bool = False
     internal_local_only: bool = False
+    host_addresses_only: bool = False
 
 
 class HealthCheck(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,6 +25,21 @@ def test_a_host_port_leads_to_the_pod_with_the_clients_own_address(cluster: Clus
     until("nobody answers", lambda: who(cluster, address), holds=lambda told: not told)
 
 
+def test_a_host_ip_of_another_host_takes_nothing_that_is_sent_there(cluster: Cluster, here: Space) -> None:
+    own, other = cluster.workers
+    ports = [{"containerPort": 8080, "hostPort": 8091, "hostIP": host.ip} for host in (other, own)]
+    here.create(
+        pod("rightful", web_container(ports=ports[:1]), nodeName=other.name),
+        pod("greedy", web_container(ports=ports), nodeName=own.name),
+    )
+    until("one answers", lambda: who(cluster, f"{other.ip}:8091"), holds=lambda text: text.startswith("rightful "))
+    until("both answer", lambda: who(cluster, f"{own.ip}:8091"), holds=lambda text: text.startswith("greedy "))
+    answer = own.run(["curl", "-s", "--max-time", "20", f"http://{other.ip}:8091/cgi-bin/who"]).stdout
+    assert answer.startswith("rightful ")
+    here.delete("Pod", "rightful")
+    here.delete("Pod", "greedy")
+
+
 def test_traffic_prefers_its_own_node_then_its_zone_and_goes_anywhere_rather_than_nowhere(
     cluster: Cluster, web: Space
 ) -> None:

@@ -20,6 +20,7 @@ import msgspec
 from orchestr8.addresses import is_of_one_host
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressBackend, IngressClass
+from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master import settings
 from orchestr8.master.controllers import ingress as names
@@ -182,11 +183,14 @@ def _refused(view: View, service: Service) -> str:
     name = (service.spec.external_name or "").lower().removesuffix(".")
     if service.spec.type != "ExternalName" or not name:
         return ""
-    allowed = settings.cluster_settings(view).spec.ingress.external_names
-    if not any(_matches(each.lower(), name) for each in allowed):
+    allowed = [each.lower() for each in settings.cluster_settings(view).spec.ingress.external_names]
+    if not any(_matches(each, name) for each in allowed):
         return f"leads to {name}, which spec.ingress.externalNames of the ClusterSettings does not allow"
-    if name.split(".")[-1] == "localhost" or _is_local(name) or name in _of_nodes(view):
-        return f"leads to {name}, which is a node itself"
+    labels, hosts = name.split("."), _of_hosts(view)
+    # A wildcard for the company's domain also matches the names that the hosts have in it.
+    is_host = name in hosts or (labels[0] in hosts and name not in allowed)
+    if is_host or "localhost" in (labels[0], labels[-1]) or _is_local(name):
+        return f"leads to {name}, which is a host of the cluster itself"
     return ""
 
 
@@ -198,13 +202,18 @@ def _is_local(text: str) -> bool:
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
-        return False
+        return text.rpartition(".")[2].isdecimal()  # resolvers take 127.1 for an address
     return not is_of_one_host(address)
 
 
-def _of_nodes(view: View) -> set[str]:
-    nodes = view.list(Node)
-    return {node.metadata.name for node in nodes} | {each.address for node in nodes for each in node.status.addresses}
+def _of_hosts(view: View) -> set[str]:
+    """Return the names and addresses of nodes, and the addresses of masters."""
+    nodes, api = view.list(Node), view.get(EndpointSlice, *API_SERVICE)
+    return {
+        *(node.metadata.name for node in nodes),
+        *(each.address for node in nodes for each in node.status.addresses),
+        *(address for each in (api.endpoints if api is not None else ()) for address in each.addresses),
+    }
 
 
 def _port(service: Service, name: str | None, number: int | None) -> ServicePort | None:

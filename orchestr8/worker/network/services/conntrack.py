@@ -40,7 +40,7 @@ def parse_entries(text: str) -> set[ConntrackEntry]:
 def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], node_ip: str) -> list[ConntrackEntry]:
     """Return the entries to a UDP Service's addresses or node port whose backend is none of its backends."""
     backends = {
-        target: {*port.backends, *port.local_backends}
+        target: _valid_backends(port, Backend(*target), node_ip)
         for port in ports
         if port.protocol == "udp"
         for target in (
@@ -49,6 +49,12 @@ def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], n
         )
     }
     return sorted(flow for flow in flows if flow.backend not in backends.get((flow.address, flow.port), {flow.backend}))
+
+
+def _valid_backends(port: ProxyPort, target: Backend, node_ip: str) -> set[Backend]:
+    """Return where flows to ``target`` may lead: also to itself, if it is a pod's hostIP that may be another host's."""
+    untranslated = (target,) if port.host_addresses_only and target.ip != node_ip else ()
+    return {*port.backends, *port.local_backends, *untranslated}
 
 
 async def remove_stale(commands: CommandRunner, ports: Sequence[ProxyPort], node_ip: str) -> None:

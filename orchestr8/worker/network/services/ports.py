@@ -244,6 +244,7 @@ def _pod_ports(pod: Pod, address: str, reserved: HostReservations) -> Iterator[P
                 backends=backend,
                 local_backends=backend,
                 external_local_only=True,
+                host_addresses_only=not anywhere,  # or the pod would get what its neighbours send to any address
             )
 
 

@@ -155,7 +155,8 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
         put(*(("svc", _key(port, port.cluster_ip), f"goto {_name('s', port)}") if internal
               else ("noep", _key(port, port.cluster_ip))))  # fmt: skip
     if port.backends and (port.node_port or externals):
-        chains[_name("x", port)] = NftChain(tuple(_external(port, local)))
+        guard = ("fib daddr type != local return",) if port.host_addresses_only else ()
+        chains[_name("x", port)] = NftChain((*guard, *_external(port, local)))
         if port.internal_local_only:
             chains[_name("c", port)] = NftChain(tuple(_choose(port, port.backends, local)))
         if port.restricted_ips:

@@ -176,13 +176,26 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
         ("localhost", ["localhost"], ()),
         ("my.localhost", ["my.localhost"], ()),
         ("w1", ["w1"], ()),
+        ("w1.corp.example", ["*.corp.example"], ()),
+        ("w1.partner.com", ["w1.partner.com"], ("w1.partner.com:80",)),
+        ("localhost.corp.example", ["*.corp.example"], ()),
+        ("127.1", ["127.1"], ()),
+        ("10.0.0.9", ["10.0.0.9"], ()),
     ],
 )
 def test_a_name_outside_is_a_backend_only_where_the_cluster_allows_it(
     name: str, allowed: list[str], dialled: tuple[str, ...]
 ) -> None:
     outside = service("a", "", type="ExternalName", externalName=name)
-    view = view_of(settings(externalNames=allowed), node("w1", "10.0.0.1"), of("shop", outside), site("shop", "h.com"))
+    masters = {
+        "kind": "EndpointSlice",
+        "metadata": {"namespace": "default", "name": "kubernetes"},
+        "addressType": "IPv4",
+        "endpoints": [{"addresses": ["10.0.0.9"]}],
+    }
+    view = view_of(
+        settings(externalNames=allowed), node("w1", "10.0.0.1"), masters, of("shop", outside), site("shop", "h.com")
+    )
     (h,) = routing.ingress_routes(view).virtual_hosts
     assert h.paths[0].upstream.dials == dialled
     assert bool(routing.ingress_routes(view).problems) == (not dialled)
