@@ -18,11 +18,8 @@ from typing import Any
 
 import msgspec
 
-from orchestr8 import limits
 from orchestr8.api import codec, validation
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.config import ConfigMap, Secret
-from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.object import CustomObject, with_status
 from orchestr8.api.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
@@ -47,13 +44,13 @@ from orchestr8.master.apiserver.admission.preconditions import (
     raise_invalid,
     with_request_namespace,
 )
+from orchestr8.master.apiserver.admission.size_limit import too_large
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers import service_addresses
 from orchestr8.master.volume_matching import default_class
 from orchestr8.store.view import View
 
-_LARGE = ConfigMap | Secret | CustomResourceDefinition
 _Findings = tuple[tuple[str, ...], tuple[Cause, ...]]  # warnings and errors
 _GENERATE_NAME_CHARS = 58  # with the suffix, a name has 63
 
@@ -66,7 +63,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
     """
     obj = with_request_namespace(target, obj)
     meta = obj.metadata
-    raise_invalid(target, meta.name, _too_large(obj, codec.size(obj)))  # before defaults make it larger
+    raise_invalid(target, meta.name, too_large(obj, codec.size(obj)))  # before defaults make it larger
     if meta.resource_version:
         raise BadRequest("metadata.resourceVersion: should not be set on objects to be created")
     check_not_terminating(view, target)
@@ -97,7 +94,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
 
     def check_fields() -> _Findings:
         warnings, refusals = find_unsupported(obj)
-        return warnings, (*validation.validate_create(obj), *refusals, *_too_large(obj, size_bytes))
+        return warnings, (*validation.validate_create(obj), *refusals, *too_large(obj, size_bytes))
 
     warnings, causes = await run_in_thread_if_large(size_bytes, check_fields)
     raise_invalid(target, obj.metadata.name, causes)
@@ -116,7 +113,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
     """
     new = with_request_namespace(target, new)
     check_preconditions(target, old, new)
-    raise_invalid(target, target.name, _too_large(new, codec.size(new)))
+    raise_invalid(target, target.name, too_large(new, codec.size(new)))
     if target.subresource == "status":
         if not isinstance(old, CustomObject):
             old = with_metadata(old, annotations=new.metadata.annotations)
@@ -162,17 +159,7 @@ def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> _Fi
         causes = validation.validate_resize(old, new)
     else:
         causes = validation.validate_update(old, new)
-    return warnings, (*causes, *refusals, *_too_large(new, size_bytes))
-
-
-def _too_large(obj: Object, size_bytes: int) -> tuple[Cause, ...]:
-    limit_bytes = limits.OBJECT_BYTES_DATA if isinstance(obj, _LARGE) else limits.OBJECT_BYTES
-    if size_bytes <= limit_bytes:
-        return ()
-    fields = codec.field_sizes(obj)
-    field = max(fields, key=lambda name: fields[name])
-    message = f"Too long: the object has {size_bytes} bytes, at most {limit_bytes} are kept"
-    return (Cause(field, message, "FieldValueTooLong"),)
+    return warnings, (*causes, *refusals, *too_large(new, size_bytes))
 
 
 def _generation_content(target: ResourceTarget, obj: Any) -> Any:

@@ -28,6 +28,7 @@ from orchestr8.api.kind import Kind
 from orchestr8.api.meta import ManagedFieldsEntry, with_metadata
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.admission.preconditions import check_name
+from orchestr8.master.apiserver.admission.size_limit import without_oversized_managers
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions import local_conversion
@@ -45,7 +46,7 @@ def with_creator(target: ResourceTarget, obj: Any, writer: FieldManager) -> Any:
             msgspec.structs.replace(entry, manager=writer.manager, api_version=writer.api_version, time=writer.now)
             for entry in _entries_without_name(with_metadata(obj, name="", namespace=""))
         )
-    return with_metadata(obj, managed_fields=entries)
+    return without_oversized_managers(with_metadata(obj, managed_fields=entries))
 
 
 @cached_by_content
@@ -75,7 +76,8 @@ def with_updater(target: ResourceTarget, old: Any, new: Any, proposed: Entries, 
     before = managers.initial_entries(old.metadata.managed_fields, () if target.subresource else proposed)
     if not before or new is old:
         return _with_entries(old, new, before)
-    return _with_entries(old, new, after_update(target.kind, layout_for(target), old, new, before, writer))
+    entries = after_update(target.kind, layout_for(target), old, new, before, writer)
+    return without_oversized_managers(with_metadata(new, managed_fields=entries))
 
 
 def apply_config(target: ResourceTarget, old: Any, config: dict[str, Any], writer: FieldManager, force: bool) -> Any:

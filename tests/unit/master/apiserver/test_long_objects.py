@@ -157,6 +157,24 @@ async def test_cost_grows_with_length_not_with_its_square(api: Api, no_collectio
     assert long < TIMES_DEARER * short
 
 
+@pytest.mark.parametrize("grows", [False, True])
+async def test_an_object_without_room_for_its_managers_is_stored_without_them(api: Api, grows: bool) -> None:
+    path, data = f"{CORE}/configmaps", {f"k{number}": "x" for number in range(70_000)}
+    stored = await api.made("POST", path, _named(data={"k0": "x"} if grows else data))
+    if grows:
+        stored = await api.made("PATCH", f"{path}/x", {"data": data}, content_type=MERGE)
+    assert stored["data"] == data and "managedFields" not in stored["metadata"]
+    changed = await api.made("PATCH", f"{path}/x", {"data": {"k0": "y"}}, content_type=MERGE)
+    assert changed["data"] == {**data, "k0": "y"}
+
+
+async def test_an_apply_without_room_for_its_managers_names_them(api: Api) -> None:
+    config = _named(apiVersion="v1", kind="ConfigMap", data=_keys(40_000))
+    path = f"{CORE}/configmaps/x?fieldManager=test"
+    answer = await api.call("PATCH", path, config, content_type="application/apply-patch+yaml")
+    assert answer.status == 422 and "of them are metadata.managedFields" in answer.value["message"]
+
+
 async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **how: Any) -> tuple[float, Answered]:
     """Return the part of a request's processor time that held the event loop at once, and the response."""
     steps = _Steps()
