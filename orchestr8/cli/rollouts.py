@@ -43,15 +43,26 @@ class Revision:
 def rollout_progress(workload: Document) -> tuple[bool, str]:
     """Return whether the roll-out is done, and its progress in words.
 
-    Raises Failure for a Deployment past its progress deadline and for a Job that has failed.
+    Raises Failure for a Deployment past its progress deadline and for a Job or pod that has failed.
     """
     if workload["kind"] == "Job":
         return job_progress(workload)
+    if workload["kind"] == "Pod":
+        return _of_pod(workload)
     name, status = workload["metadata"]["name"], workload.get("status") or {}
     if status.get("observedGeneration", 0) < workload["metadata"].get("generation", 0):
         return False, f"{workload['kind'].lower()} {name}: waiting for the controller to see the change"
     rules = {"StatefulSet": _of_stateful_set, "DaemonSet": _of_daemon_set}
     return rules.get(workload["kind"], _of_deployment)(workload)
+
+
+def _of_pod(pod: Document) -> tuple[bool, str]:
+    name, phase = pod["metadata"]["name"], (pod.get("status") or {}).get("phase")
+    if phase == "Failed":
+        raise Failure(f"pod {name} has failed", f"see why: orchestr8 why {name} -n {pod['metadata']['namespace']}")
+    if phase == "Succeeded":
+        return True, f"pod {name} has succeeded"
+    return (True, f"pod {name} is ready") if document_is_ready(pod) else (False, f"pod {name} is not ready")
 
 
 def _of_deployment(deployment: Document) -> tuple[bool, str]:
@@ -209,9 +220,10 @@ class PodProblemFinder:
 
     def _find_problem(self, workload: Document) -> Document | None:
         namespace = workload["metadata"]["namespace"]
-        pods = self._cluster.list(
-            self._cluster.find("pods"), namespace, labelSelector=self._newest_pod_labels(workload)
-        )
+        pods = [workload]
+        if workload["kind"] != "Pod":
+            labels = self._newest_pod_labels(workload)
+            pods = self._cluster.list(self._cluster.find("pods"), namespace, labelSelector=labels)
         waiting = [
             pod for pod in pods if not document_is_ready(pod) and pod.get("status", {}).get("phase") != "Succeeded"
         ]

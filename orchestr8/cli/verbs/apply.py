@@ -65,7 +65,7 @@ Examples:
 @click.option(
     "--force-conflicts", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
 )
-@click.option("--wait", is_flag=True, help="Wait until workloads have rolled out and Jobs are complete.")
+@click.option("--wait", is_flag=True, help="Wait until workloads have rolled out, pods are ready and Jobs complete.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long --wait waits.")
 @with_cluster
 def apply(
@@ -138,7 +138,7 @@ def _wait(cluster: Cluster, applied: list[tuple[ResourceRef, dict[str, Any]]], w
     from orchestr8.cli.verbs.rollout import wait_rolled_out
 
     for item, result in applied:
-        if item.resource.kind in (*rollouts.KINDS, "Job"):
+        if item.resource.kind in (*rollouts.KINDS, "Job", "Pod"):
             wait_rolled_out(cluster, item, result["metadata"]["namespace"], wait_seconds)
 
 

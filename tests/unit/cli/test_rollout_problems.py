@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from orchestr8.cli import rollouts
@@ -43,6 +45,25 @@ def test_what_may_pass_is_waited_for_to_the_end_and_told_then(cli, api, stuck):
     api.canned[("GET", WHY)] = (200, {"problem": {**PROBLEM, "lasting": False}})
     result = cli("rollout status deploy/web --timeout 0s")
     assert result.exit_code == 7 and PROBLEM["cause"] in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("status", "exit_code", "text"),
+    [
+        ({"phase": "Pending"}, 7, PROBLEM["cause"]),
+        ({"phase": "Failed"}, 1, "pod web-2-a has failed"),
+        ({"phase": "Succeeded"}, 0, "pod web-2-a has succeeded"),
+        ({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}, 0, "pod web-2-a is ready"),
+    ],
+)
+def test_apply_waits_for_a_pod_without_a_workload(cli, api, tmp_path, status, exit_code, text):
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-2-a", "namespace": "default"}}
+    (tmp_path / "pod.json").write_text(json.dumps(pod))
+    for method in ("GET", "PATCH"):
+        api.canned[(method, "/api/v1/namespaces/default/pods/web-2-a")] = (200, {**pod, "status": status})
+    api.canned[("GET", WHY)] = (200, {"problem": PROBLEM})
+    result = cli(f"apply -f {tmp_path}/pod.json --wait --timeout 0s")
+    assert result.exit_code == exit_code and text in result.stdout + result.stderr
 
 
 def test_masters_of_before_do_not_know_the_reason(cli, api, stuck):
