@@ -59,8 +59,8 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
         except ValueError:
             pass
         return (
-            f"{address} is in none of the ranges that this cluster allows; whoever runs it can allow one: kubectl edit"
-            " clustersettings cluster, spec.network.externalIPRanges"
+            f"{address} is in none of the ranges that this cluster allows; whoever runs it can allow one:"
+            " orchestr8 edit clustersettings cluster, spec.network.externalIPRanges"
         )
 
     def is_host(self, address: str) -> bool:

@@ -243,7 +243,7 @@ def network_report(
 def _unavailable(report: OverlayReport, failed: str) -> ConditionRow:
     if report.refused:
         mend = (
-            "install what is missing on this node, or give encryption up for the whole cluster: kubectl edit"
+            "install what is missing on this node, or give encryption up for the whole cluster: orchestr8 edit"
             " clustersettings cluster, spec.network.encrypt: none"
         )
         return (UNAVAILABLE, True, "EncryptionImpossible", f"{report.refused}; no pod is started here: {mend}")
@@ -277,7 +277,7 @@ def _verified(paths: tuple[PathProblem, ...]) -> ConditionRow:
         [f"{each.node}: packets of {each.packet_bytes} bytes are lost, {each.passing_bytes} pass" for each in paths]
     )
     least = min(each.passing_bytes for each in paths)
-    mend = f"mend the path, or kubectl edit clustersettings cluster, spec.network.mtu: {least}"
+    mend = f"mend the path, or orchestr8 edit clustersettings cluster, spec.network.mtu: {least}"
     return (VERIFIED, False, "LargePacketsLost", f"{lost}; {mend}")
 
 

@@ -59,7 +59,7 @@ def test_a_node_that_must_not_send_in_the_clear_is_unavailable_and_says_what_to_
 def test_lost_large_packets_are_told_with_node_size_and_remedy() -> None:
     said = rows(ENCRYPTED, paths=(PathProblem(node="w2", packet_bytes=1420, passing_bytes=1372),))
     assert said["PathMTUVerified"] == (
-        "False LargePacketsLost w2: packets of 1420 bytes are lost, 1372 pass; mend the path, or kubectl edit"
+        "False LargePacketsLost w2: packets of 1420 bytes are lost, 1372 pass; mend the path, or orchestr8 edit"
         " clustersettings cluster, spec.network.mtu: 1372"
     )
 
