@@ -223,7 +223,7 @@ class PodProblemFinder:
         pods = [workload]
         if workload["kind"] != "Pod":
             labels = self._newest_pod_labels(workload)
-            pods = self._cluster.list(self._cluster.find("pods"), namespace, labelSelector=labels)
+            pods = list(self._cluster.list(self._cluster.find("pods"), namespace, labelSelector=labels))
         waiting = [
             pod for pod in pods if not document_is_ready(pod) and pod.get("status", {}).get("phase") != "Succeeded"
         ]
