@@ -5,6 +5,7 @@ They are upgraded and put back one by one under load; this version reads what th
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -16,6 +17,10 @@ from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.lab import Lab
 
+_ENCODED = "aHVudGVyMg=="
+# This version without the ten minutes in which it leaves its files readable for the previous one.
+_WITHOUT_WAY_BACK = "from orchestr8 import limits, __main__; limits.LEVEL_SETTLE_SECONDS = 0; __main__.main()"
+
 
 def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
@@ -26,6 +31,8 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         cluster.start_masters()
         cluster.start_workers()
         kept = _backup(cluster)
+        cluster.cli("create", "secret", "generic", "old", "--from-literal=password=hunter2")
+        until("all have it in the clear", lambda: [_files_with_the_secret(cluster, name) for name in NAMES], holds=all)
         with under_load(cluster, "29 rolling upgrade and back") as load:
             load.fault_begins()
             # The leader goes last: until then masters of this version follow one of the previous version.
@@ -41,8 +48,18 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         assert len(load.result.changes) <= 2, "only the restart of a leader changes it"
         # A worker of the previous version gives no notice when it is started again: its node may be missed for a while.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
-        _restart(cluster, back, "master", [ORCHESTR8])
+        _restart(cluster, back, "master", [sys.executable, "-c", _WITHOUT_WAY_BACK])
+        cluster.wait_nodes()
+        until(
+            "it has encrypted its files", lambda: _files_with_the_secret(cluster, back), holds=lambda files: not files
+        )
+        assert cluster.api.get("/api/v1/namespaces/default/secrets/old")["data"] == {"password": _ENCODED}
         assert "restored to" in _restore(cluster, *kept)
+
+
+def _files_with_the_secret(cluster: Cluster, master: str) -> list[str]:
+    search = ["grep", "-rlF", _ENCODED, "/var/lib/orchestr8/master/raft"]
+    return cluster.lab[master].run(search, check=False).stdout.split()
 
 
 def _backup(cluster: Cluster) -> tuple[str, str]:
