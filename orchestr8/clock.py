@@ -22,6 +22,10 @@ class Clock:
     def monotonic_seconds(self) -> float:
         return trio.current_time()
 
+    def processor_seconds(self) -> float:
+        """Return the processor time of this thread; in a simulation trio's time, so that a seed replays."""
+        return time.thread_time() if self._epoch_seconds is None else trio.current_time()
+
     def now(self) -> dt.datetime:
         """Return the wall time as an aware UTC time with microseconds."""
         if self._epoch_seconds is None:

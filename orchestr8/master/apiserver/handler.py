@@ -76,7 +76,7 @@ class ApiHandler:
         self._catalog = KindCatalog()
         self._tokens = TokenHandler(deps)
         self._proxy = ProxyHandler(deps)
-        self._executor = FairExecutor()
+        self._executor = FairExecutor(deps.clock.processor_seconds)
         self._stream_limiter = StreamLimiter()
         self._reauthorizer = StreamReauthorizer()
         self._paths = PathHandler(deps, self._catalog, self._tokens, self._watches)

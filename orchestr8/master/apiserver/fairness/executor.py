@@ -8,7 +8,7 @@ others need, and the verbs need to know nothing about this.
 from __future__ import annotations
 
 import types
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
@@ -23,9 +23,14 @@ T = TypeVar("T")
 
 
 class FairExecutor:
-    """Run all requests of one master. Create it where trio runs."""
+    """Run all requests of one master. Create it where trio runs.
 
-    def __init__(self) -> None:
+    Steps are measured by ``processor_seconds``. By the wall clock, a request on a busy host would fill a round with the
+    time that other processes took, and every write would get a log entry of its own.
+    """
+
+    def __init__(self, processor_seconds: Callable[[], float]) -> None:
+        self._processor_seconds = processor_seconds
         self._queues = FairQueues()
         self._rounds = _Rounds()
         trio.lowlevel.add_instrument(self._rounds)
@@ -52,14 +57,14 @@ class FairExecutor:
         while True:
             while not self._queues.may_run(request, self._rounds.count):
                 yield from self._wait(request, new=False).__await__()
-            started = trio.current_time()
+            started = self._processor_seconds()
             try:
                 waits_for = work.send(outcome)
             except StopIteration as end:
                 result: T = end.value
                 return result
             finally:
-                self._queues.finish_step(request, trio.current_time() - started)
+                self._queues.finish_step(request, self._processor_seconds() - started)
                 self._wake_dispatched()
             outcome = yield waits_for
 

@@ -17,7 +17,7 @@ from collections import Counter, deque
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import StrEnum
 from typing import Any, Generic, TypeVar
 
 from orchestr8 import limits
@@ -29,7 +29,7 @@ _FIRST_ESTIMATE_SECONDS = 1e-3  # the estimate for a step before any has been me
 _AVERAGED_STEPS = 8  # the estimate follows the average of about so many steps
 
 
-class PriorityLevel(Enum):
+class PriorityLevel(StrEnum):
     """Name the priority levels; each has a queue and a share of the time."""
 
     SYSTEM = "system"  # nodes and masters: never wait
@@ -115,6 +115,7 @@ class FairQueues:
         self._under_way: Counter[str] = Counter()
         self._queues = {level: _Queue() for level in PriorityLevel}
         self._shares: _Shares[PriorityLevel] = _Shares()
+        self._waiting = 0  # requests in all queues
         self._round = 0
         self._computed_seconds = 0.0  # in this round
         self._dispatched = 0  # requests that will run a step in the next round, or still in this one
@@ -145,9 +146,7 @@ class FairQueues:
             return True
         if request.expected_seconds:
             return self._computed_seconds < limits.HTTP_ROUND_SECONDS
-        return (
-            not self._waiting_levels() and self._computed_seconds + self._dispatched_seconds < limits.HTTP_ROUND_SECONDS
-        )
+        return not self._waiting and self._computed_seconds + self._dispatched_seconds < limits.HTTP_ROUND_SECONDS
 
     def enqueue(self, request: QueuedRequest, *, new: bool) -> None:
         """Queue a request. Raises TooManyRequests for a new one when too many of its user's wait."""
@@ -162,22 +161,25 @@ class FairQueues:
             queue.shares.enter(user)
         requests = queue.users[user]
         (requests.new if new else requests.begun).append(request)
+        self._waiting += 1
 
     def withdraw(self, request: QueuedRequest) -> None:
         """Remove a new request that waits no longer."""
         self._queues[request.flow.level].users[request.flow.user].new.remove(request)
+        self._waiting -= 1
         self._remove_if_empty(request.flow)
 
     def dispatch(self) -> list[QueuedRequest]:
         """Return the requests that may run a step in the next round, in addition to those dispatched before."""
         dispatched = []
-        while levels := self._waiting_levels():
-            queue = self._queues[self._shares.least(levels)]
+        while self._waiting:
+            queue = self._queues[self._shares.least(self._waiting_levels())]
             if self._dispatched and self._dispatched_seconds + queue.usual_seconds > limits.HTTP_ROUND_SECONDS:
                 break
             user = queue.shares.least(queue.users)
             requests = queue.users[user]
             request = (requests.begun or requests.new).popleft()
+            self._waiting -= 1
             request.expected_seconds = queue.usual_seconds
             self.charge(request.flow, request.expected_seconds)
             self._remove_if_empty(request.flow)

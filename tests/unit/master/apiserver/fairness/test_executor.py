@@ -17,7 +17,7 @@ ALICE, BOB = RequestFlow(PriorityLevel.USERS, "alice"), RequestFlow(PriorityLeve
 
 
 async def test_an_answer_an_error_and_a_cancellation_come_through(autojump_clock: MockClock) -> None:
-    turns = FairExecutor()
+    turns = FairExecutor(trio.current_time)
 
     async def answer(value: int) -> int:
         await trio.sleep(1)
@@ -34,7 +34,7 @@ async def test_an_answer_an_error_and_a_cancellation_come_through(autojump_clock
 
 
 async def test_who_floods_does_not_make_others_wait_for_all_of_it(autojump_clock: MockClock) -> None:
-    turns, done = FairExecutor(), []
+    turns, done = FairExecutor(trio.current_time), []
 
     async def request(place: RequestFlow) -> None:
         for _ in range(3):
@@ -56,7 +56,7 @@ async def test_who_floods_does_not_make_others_wait_for_all_of_it(autojump_clock
 
 async def test_whoever_a_request_waits_for_may_ask_as_well(autojump_clock: MockClock) -> None:
     """Behave like a webhook: all requests of a user wait for requests of the same user."""
-    turns, answered = FairExecutor(), []
+    turns, answered = FairExecutor(trio.current_time), []
 
     async def inner() -> None:
         autojump_clock.jump(0.05)
@@ -78,7 +78,7 @@ async def test_whoever_a_request_waits_for_may_ask_as_well(autojump_clock: MockC
 async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_was_done(
     autojump_clock: MockClock,
 ) -> None:
-    turns, begun, refused = FairExecutor(), [], []
+    turns, begun, refused = FairExecutor(trio.current_time), [], []
 
     async def request(seconds: float) -> None:
         begun.append(trio.current_time())
@@ -102,7 +102,7 @@ async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_
 
 
 async def test_what_may_not_be_refused_waits_in_a_queue_of_any_length(autojump_clock: MockClock) -> None:
-    turns, done = FairExecutor(), []
+    turns, done = FairExecutor(trio.current_time), []
 
     async def request(number: int) -> None:
         autojump_clock.jump(0.1)
@@ -115,7 +115,7 @@ async def test_what_may_not_be_refused_waits_in_a_queue_of_any_length(autojump_c
 
 
 async def test_other_tasks_of_a_request_take_turns_too(autojump_clock: MockClock) -> None:
-    turns, rounds = FairExecutor(), []
+    turns, rounds = FairExecutor(trio.current_time), []
 
     async def part() -> None:
         rounds.append(turns._rounds.count)
