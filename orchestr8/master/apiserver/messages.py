@@ -93,7 +93,7 @@ class Query:
         return iter(self._pairs)
 
     def text(self, name: str, default: str = "") -> str:
-        return next((value for key, value in self._pairs if key == name), default)
+        return next((value for key, value in self._pairs if key == name), default) if self._pairs else default
 
     def values(self, name: str) -> tuple[str, ...]:
         return tuple(value for key, value in self._pairs if key == name)
@@ -162,6 +162,20 @@ class Response:
     body: bytes = b""
     content_type: str = JSON
     headers: Headers = ()
+
+
+@dataclass(frozen=True, slots=True)
+class EagerSend:
+    """Send the parts of a stream, and let any task try that without waiting, between two calls.
+
+    ``offer`` returns None when everything has left. Otherwise the next call must be with what it returns, even b"".
+    """
+
+    send: Send
+    offer: Callable[[bytes], bytes | None]
+
+    def __call__(self, data: bytes) -> Awaitable[None]:
+        return self.send(data)
 
 
 @dataclass(frozen=True, slots=True)

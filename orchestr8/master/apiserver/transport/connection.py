@@ -24,6 +24,7 @@ from orchestr8.master.apiserver.messages import (
     BeforeBodyCheck,
     ClientCertificate,
     ClientGone,
+    EagerSend,
     Handler,
     Headers,
     HttpError,
@@ -280,7 +281,7 @@ class HttpConnection:
                     await (
                         response.run(Relay(begin, send))
                         if isinstance(response, RelayedResponse)
-                        else response.run(send)
+                        else response.run(EagerSend(send, self._offer_chunk))
                     )
                 except (Orchestr8Error, ClientGone) as error:
                     failure = error
@@ -294,6 +295,16 @@ class HttpConnection:
         else:
             head = self._http.send(start) if start and self._http.our_state is h11.SEND_RESPONSE else b""
             await self._send((head or b"") + (self._http.send(h11.EndOfMessage()) or b""))
+
+    def _offer_chunk(self, data: bytes) -> bytes | None:
+        """Implement ``EagerSend.offer`` for a response without a length. h11 keeps no count of chunks."""
+        is_chunked = self._http.our_state is h11.SEND_BODY and self._http.their_http_version == b"1.1"
+        if not (data and is_chunked and isinstance(self._stream, TlsStream)):
+            return data
+        try:
+            return None if self._stream.send_now(b"%x\r\n%b\r\n" % (len(data), data)) else b""
+        except _CONNECTION_ERRORS:
+            return b""  # the connection's own task meets the error again
 
     async def _write_socket(self, head: h11.Request, response: SocketResponse) -> None:
         try:

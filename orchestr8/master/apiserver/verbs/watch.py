@@ -12,7 +12,8 @@ Source: Kubernetes, "API Concepts", sections on watches, bookmarks and streaming
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Hashable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
 import msgspec
@@ -23,7 +24,7 @@ from orchestr8.api import codec
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.kind import Kind
 from orchestr8.api.meta import ListMeta, Object, ObjectMeta, with_metadata
-from orchestr8.errors import Expired, Invalid
+from orchestr8.errors import Expired, Invalid, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.formats import tables
@@ -31,8 +32,10 @@ from orchestr8.master.apiserver.messages import HttpError, Query, Request, Send,
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.apiserver.verbs.selection import ObjectSelection, catch_up, parse_revision, parse_selection
+from orchestr8.master.apiserver.verbs.watch_groups import WatchGroups
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.versions.conversion import SharedConversions, to_requested_version
+from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
@@ -56,13 +59,17 @@ class _Start:
     timeout_seconds: float
 
 
+class _KindRedefined(Orchestr8Error):
+    """End a watch of a custom kind: its client starts a new one, and gets objects by the new definition."""
+
+
 class WatchHandler:
     """Serve all watches of one master, which share the encoding of what is the same for each of them."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
-        self._conversions = SharedConversions(deps)
-        self._deletions: OrderedDict[tuple[int, str], bytes] = OrderedDict()
+        self._encodings = _SharedEncodings(deps)
+        self._groups = WatchGroups(deps.store)
         self.count = 0
 
     def answer(self, target: ResourceTarget, request: Request) -> StreamResponse:
@@ -71,17 +78,18 @@ class WatchHandler:
         start = _start(request.query)
         form = tables.requested_table(request)
         encode = (
-            _Encoder(selected, self._deleted)
+            _Encoder(selected, self._encodings, self._deps)
             if form is None
-            else _TableEncoder(selected, self._deleted, form, self._deps)
+            else _TableEncoder(selected, self._encodings, self._deps, form)
         )
 
         async def run(send: Send) -> None:
             self.count += 1
             try:
                 await send(b"")
-                with trio.move_on_after(start.timeout_seconds):
-                    await self._follow(selected, start, encode, send)
+                with trio.move_on_after(start.timeout_seconds), suppress(_KindRedefined):
+                    revision = await self._send_existing(selected, start, encode, send)
+                    await self._groups.follow(revision, encode, send, bookmarks=start.bookmarks)
             except (Expired, HttpError) as error:
                 await send(_line("ERROR", codec.encode(status_of(error))))
             finally:
@@ -89,28 +97,14 @@ class WatchHandler:
 
         return StreamResponse(run, content_type=tables.CONTENT_TYPE if form is not None else "application/json")
 
-    async def _follow(self, selected: ObjectSelection, start: _Start, encode: _Encoder, send: Send) -> None:
-        store = self._deps.store
+    async def _send_existing(self, selected: ObjectSelection, start: _Start, encode: _Encoder, send: Send) -> int:
+        """Send the events that come before the changes, and return the revision after which these begin."""
         revision, existing = await run_fairly(self._beginning(selected, start))
         for index in range(0, len(existing), _INITIAL_BATCH):
             await send(b"".join(encode.added(each) for each in existing[index : index + _INITIAL_BATCH]))
         if start.closing_bookmark:
             await send(encode.bookmark(revision, {INITIAL_EVENTS_END: "true"}))
-        async with store.watch(revision, selected.watch_key) as changes:
-            sent_at = trio.current_time()
-            while True:
-                batch: list[Change] = []
-                with trio.move_on_at(sent_at + limits.WATCH_BOOKMARK_SECONDS) as bookmark_due:
-                    batch = await anext(changes)
-                if any(_redefines(change, selected.kind) for change in batch):
-                    return  # the client starts a new watch, and gets objects by the new definition
-                lines = b"".join(encode.changed(await self._converted(selected, batch)))
-                if bookmark_due.cancelled_caught and start.bookmarks:
-                    lines = encode.bookmark(changes.revision, {})
-                if lines:
-                    await send(lines)
-                if lines or bookmark_due.cancelled_caught:
-                    sent_at = trio.current_time()
+        return revision
 
     async def _beginning(self, selected: ObjectSelection, start: _Start) -> tuple[int, list[StoredObject]]:
         """Return the revision after which the changes begin, and the objects that exist before."""
@@ -126,7 +120,15 @@ class WatchHandler:
         existing = await selected.select(self._deps, view) if start.initial else []
         return revision, await to_requested_version(self._deps, selected.kind, existing)
 
-    async def _converted(self, selected: ObjectSelection, batch: list[Change]) -> list[Change]:
+
+class _SharedEncodings:
+    """Convert and encode once what watches of different groups need."""
+
+    def __init__(self, deps: ApiDeps) -> None:
+        self._conversions = SharedConversions(deps)
+        self._deletions: OrderedDict[tuple[int, str], bytes] = OrderedDict()
+
+    async def converted(self, selected: ObjectSelection, batch: list[Change]) -> list[Change]:
         """Return the changes with objects in the version of the watch.
 
         When a webhook converts them, only the changes that concern the watch are returned.
@@ -143,7 +145,7 @@ class WatchHandler:
 
         return [msgspec.structs.replace(each, before=convert(each.before), after=convert(each.after)) for each in batch]
 
-    def _deleted(self, before: StoredObject, revision: int) -> bytes:
+    def deleted(self, before: StoredObject, revision: int) -> bytes:
         """Return the last state of an object that is gone (for a watch), at the revision of its deletion."""
         key = revision, before.obj.api_version
         encoded = self._deletions.get(key)
@@ -158,14 +160,35 @@ class WatchHandler:
 class _Encoder:
     """Encode changes as lines for one watch; all watches share the bytes of the objects."""
 
-    def __init__(self, selection: ObjectSelection, deleted: Callable[[StoredObject, int], bytes]) -> None:
+    def __init__(self, selection: ObjectSelection, shared: _SharedEncodings, deps: ApiDeps) -> None:
         self._selection = selection
-        self._deleted = deleted
+        self._shared = shared
+        self._opened_revision = deps.store.revision
+
+    @property
+    def group_key(self) -> Hashable | None:
+        """Identify the selection; None if a webhook converts its objects, since a group must not wait for that."""
+        selected = self._selection
+        if local_conversion.has_conversion_webhook(selected.kind):
+            return None
+        return id(selected.kind), selected.namespace, selected.labels, selected.fields
+
+    @property
+    def topic(self) -> Key | None:
+        return self._selection.watch_key
 
     def added(self, stored: StoredObject) -> bytes:
         return _line("ADDED", self._object(stored))
 
-    def changed(self, batch: list[Change]) -> Iterator[bytes]:
+    async def changed(self, batch: list[Change]) -> bytes:
+        """Return the lines for these changes. Raises HttpError and _KindRedefined."""
+        kind = self._selection.kind
+        # A watch that continues from before a new definition has that definition already.
+        if any(change.revision > self._opened_revision and _redefines(change, kind) for change in batch):
+            raise _KindRedefined(kind.name)
+        return b"".join(self._lines(await self._shared.converted(self._selection, batch)))
+
+    def _lines(self, batch: list[Change]) -> Iterator[bytes]:
         for change in batch:
             if not self._selection.covers(change.key):
                 continue
@@ -190,23 +213,23 @@ class _Encoder:
         return stored.json
 
     def _deleted_object(self, before: StoredObject, revision: int) -> bytes:
-        return self._deleted(before, revision)
+        return self._shared.deleted(before, revision)
 
 
 class _TableEncoder(_Encoder):
     """Encode each change as a table of one row; only the first has the columns."""
 
     def __init__(
-        self,
-        selection: ObjectSelection,
-        deleted: Callable[[StoredObject, int], bytes],
-        form: tables.IncludeObject,
-        deps: ApiDeps,
+        self, selection: ObjectSelection, shared: _SharedEncodings, deps: ApiDeps, form: tables.IncludeObject
     ) -> None:
-        super().__init__(selection, deleted)
+        super().__init__(selection, shared, deps)
         self._form = form
         self._clock = deps.clock
         self._columns_sent = False
+
+    @property
+    def group_key(self) -> None:
+        return None
 
     def _object(self, stored: StoredObject) -> bytes:
         return self._table([stored.obj], stored.revision)

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import http.client
+import io
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.master.apiserver.messages import ClientCertificate, Request, Response, Send, StreamResponse
+from orchestr8.master.apiserver.messages import ClientCertificate, EagerSend, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import serve_http
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
@@ -205,6 +208,38 @@ async def _is_closed(stream: trio.abc.Stream) -> bool:
         return await stream.receive_some(1) == b""
     except trio.BrokenResourceError:
         return True
+
+
+@pytest.mark.parametrize("version", ["1.1", "1.0"])
+async def test_offered_parts_arrive_whole_and_in_order_at_a_client_that_reads_late(
+    authority: ca.Authority, tmp_path: Path, version: str
+) -> None:
+    parts: list[bytes] = []
+    must_wait = trio.Event()
+
+    class Eager(Seen):
+        async def answer(self, request: Request) -> Response:
+            return StreamResponse(self._run)  # type: ignore[return-value]
+
+        async def _run(self, send: EagerSend) -> None:
+            await send(b"")
+            unsent = None
+            while unsent is None:
+                parts.append(b"%d\n" % len(parts) * 50_000)
+                unsent = send.offer(parts[-1])
+            must_wait.set()
+            await send(unsent)
+            await send(b"end")
+
+    async with listening(authority, Eager()) as port:
+        tcp, context = await trio.open_tcp_stream(HOST, port), _client(authority, None, tmp_path)
+        async with trio.SSLStream(tcp, context, server_hostname=HOST, https_compatible=True) as stream:
+            await stream.send_all(f"GET /1 HTTP/{version}\r\nHost: m1\r\nConnection: close\r\n\r\n".encode())
+            await must_wait.wait()
+            received = b"".join([data async for data in stream])
+    response = http.client.HTTPResponse(SimpleNamespace(makefile=lambda mode: io.BytesIO(received)))
+    response.begin()
+    assert response.read() == b"".join(parts) + b"end"
 
 
 async def test_a_stop_ends_streams_behind_a_whole_line_also_while_they_send(

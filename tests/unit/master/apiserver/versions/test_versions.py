@@ -74,6 +74,16 @@ async def test_a_watch_ends_when_its_kind_is_defined_anew(api: Api) -> None:
         assert seen.ended
 
 
+async def test_a_watch_continues_from_before_a_new_definition(api: Api) -> None:
+    await define(api)
+    before = api.store.revision
+    await api.made("POST", CRONTABS, crontab())
+    await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version()))
+    async with watching(api, f"{CRONTABS}?resourceVersion={before}") as seen:
+        assert await seen.settle() == [("ADDED", "c")]
+        assert not seen.ended
+
+
 async def test_an_object_written_again_moves_to_the_version_of_storage(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
     made = await api.made("POST", CRONTABS, crontab())
