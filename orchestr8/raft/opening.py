@@ -30,7 +30,7 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import Members, RaftSettings
-from orchestr8.raft.store import BARRIER, CHANGE, ReplicatedStore
+from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcService
@@ -79,7 +79,7 @@ async def open_store(
         RpcService(
             methods={
                 proposer.PROPOSE: store.proposer.serve_propose,
-                BARRIER: store.proposer.serve_read_index,
+                proposer.BARRIER: store.proposer.serve_read_index,
                 CHANGE: store.serve_change,
                 audit.DIGEST: store.auditor.serve_digest,
                 audit.RESULT: store.auditor.serve_result,

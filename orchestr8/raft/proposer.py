@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -35,6 +35,10 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Result, decode_command
+
+PROPOSE = "raft.propose"
+BARRIER = "raft.barrier"
+_CALLS_IN_FLIGHT = 4
 
 
 class LocalProposer:
@@ -161,10 +165,6 @@ class LocalProposer:
             self._in_flight -= count
 
 
-PROPOSE = "raft.propose"
-_CALLS_IN_FLIGHT = 4
-
-
 class ForwardedCommands(msgspec.Struct, frozen=True):
     """Carry encoded commands, each as it stands in a batch (store.command)."""
 
@@ -188,6 +188,15 @@ class _Waiting:
         self.settled.set()
 
 
+@dataclass(slots=True)
+class _Barrier:
+    """Hold one question for the read index, which all readers share that came before it was sent."""
+
+    wanted: trio.Event = field(default_factory=trio.Event)
+    settled: trio.Event = field(default_factory=trio.Event)
+    index: int | None = None
+
+
 class LeaderForwarder:
     """Send commands and questions to the present leader."""
 
@@ -197,6 +206,7 @@ class LeaderForwarder:
         self._queue: deque[_Waiting] = deque()
         self._more = trio.lowlevel.ParkingLot()
         self._asking: dict[trio.CancelScope, str] = {}
+        self._next_barrier = _Barrier()
 
     async def propose(self, command: bytes) -> tuple[int, Result]:
         """Return the index and result of a command. Raise Unavailable (not applied) or OutcomeUnknown."""
@@ -208,6 +218,18 @@ class LeaderForwarder:
             raise type(waiting.answer)(waiting.answer.message)
         assert waiting.answer is not None
         return waiting.answer
+
+    async def read_index(self) -> int:
+        """Return the index to apply before a linearizable read. Raise Unavailable.
+
+        A question that is under way will not do: its answer may be older than a write that the reader knows of.
+        """
+        barrier = self._next_barrier
+        barrier.wanted.set()
+        await barrier.settled.wait()
+        if barrier.index is None:
+            raise Unavailable("no leader has confirmed the read")
+        return barrier.index
 
     async def call_leader(self, method: str, params: Any) -> Any:
         """Call one method of the leader. Raise Unavailable or OutcomeUnknown."""
@@ -235,6 +257,16 @@ class LeaderForwarder:
         async with trio.open_nursery() as nursery:
             for _ in range(_CALLS_IN_FLIGHT):
                 nursery.start_soon(self._carry)
+            await self._send_barriers()
+
+    async def _send_barriers(self) -> None:
+        while True:
+            await self._next_barrier.wanted.wait()
+            barrier, self._next_barrier = self._next_barrier, _Barrier()
+            # Whatever fails, the readers ask again until their own deadlines.
+            with trio.move_on_after(limits.HTTP_REQUEST_SECONDS), suppress(Orchestr8Error):
+                barrier.index = msgspec.convert(await self.call_leader(BARRIER, None), int)
+            barrier.settled.set()
 
     async def _carry(self) -> None:
         while True:

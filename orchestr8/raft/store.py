@@ -44,7 +44,6 @@ from orchestr8.store.command import Key, LeaderClaim, Result, StageChunk, SwapSt
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
 
-BARRIER = "raft.barrier"
 CHANGE = "raft.change"
 _ANSWER_SECONDS = 0.05  # reserved before the caller's deadline, so that it gets our answer and not its own timeout
 _RETRY_SECONDS = 0.25  # at the latest; a change of leader or connection is noticed at once
@@ -168,7 +167,7 @@ class ReplicatedStore:
                 leader = self._driver.replica.leader
                 try:
                     index = await self._safe_index()
-                except (Unavailable, OutcomeUnknown, DeadlineExceeded):
+                except Unavailable:
                     await self._wait_for_leader_other_than(leader)
                     continue
                 await self._driver.applied.wait(index)
@@ -178,7 +177,7 @@ class ReplicatedStore:
     async def _safe_index(self) -> int:
         if self._driver.replica.leads:
             return await self.proposer.read_index()
-        return msgspec.convert(await self._forwarder.call_leader(BARRIER, None), int)
+        return await self._forwarder.read_index()
 
     @asynccontextmanager
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[StoreWatch]:

@@ -1,0 +1,58 @@
+"""Test that readers on a follower share their questions to the leader, but never one that was sent before they came."""
+
+from __future__ import annotations
+
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from orchestr8.errors import OutcomeUnknown, Unavailable
+from orchestr8.raft.proposer import LeaderForwarder
+
+
+class SlowLeader:
+    """Answer with the commit index of the moment of the question, a second later."""
+
+    def __init__(self):
+        self.index, self.calls, self.error = 1, 0, None
+
+    def connection(self, name):
+        return self
+
+    async def call(self, method, params):
+        self.calls += 1
+        index, error = self.index, self.error
+        await trio.sleep(1)
+        if error:
+            raise error
+        return index
+
+
+async def _one_reader_then_thirty(leader, nursery):
+    forwarder, indexes = LeaderForwarder(leader, lambda: "m1"), []
+    nursery.start_soon(forwarder.run)
+
+    async def read():
+        try:
+            indexes.append(await forwarder.read_index())
+        except Unavailable:
+            indexes.append(None)
+
+    async with trio.open_nursery() as readers:
+        readers.start_soon(read)
+        await wait_all_tasks_blocked()
+        leader.index, leader.error = 2, None
+        for _ in range(30):
+            readers.start_soon(read)
+    return indexes
+
+
+async def test_readers_that_come_during_a_question_share_the_next(autojump_clock, nursery):
+    leader = SlowLeader()
+    assert await _one_reader_then_thirty(leader, nursery) == [1] + 30 * [2]
+    assert leader.calls == 2
+
+
+async def test_a_lost_question_fails_only_its_own_readers(autojump_clock, nursery):
+    leader = SlowLeader()
+    leader.error = OutcomeUnknown("the connection broke")
+    assert await _one_reader_then_thirty(leader, nursery) == [None] + 30 * [2]
