@@ -130,9 +130,9 @@ def load_json(data: bytes) -> tuple[Any, list[str]]:
     """
     try:
         text = data.decode()
-        value = json.loads(
-            text, object_pairs_hook=object_from_pairs, parse_constant=_refuse_constant, parse_float=_finite_float
-        )
+        if text.startswith("\ufeff"):
+            raise ValueError("it begins with a byte-order mark")
+        value = _text_decoder().decode(text)
         if "\\u" in text:
             msgspec.json.encode(value)  # half a surrogate pair cannot be written again
     except UnicodeError as error:
@@ -183,6 +183,9 @@ def _clean_object(cls: type[ApiStruct], value: dict[str, Any], path: str, unknow
     cleaned: dict[str, Any] = {}
     for name, item in value.items():
         field = fields.get(name)
+        if field is not None and type(item) is str and item and field.shape.scalar == "string" and not field.shape.raw:
+            cleaned[name] = item  # most values are such
+            continue
         field_path = f"{path}.{name}" if path else str(name)
         if field is None:
             unknown.append(field_path)
@@ -277,6 +280,13 @@ def _check_nesting(value: Any, path: str, depth: int, duplicates: list[str]) -> 
         for index, item in enumerate(value):
             if isinstance(item, dict | list):
                 _check_nesting(item, f"{path}[{index}]", depth + 1, duplicates)
+
+
+@cache
+def _text_decoder() -> json.JSONDecoder:
+    return json.JSONDecoder(
+        object_pairs_hook=object_from_pairs, parse_constant=_refuse_constant, parse_float=_finite_float
+    )
 
 
 @cache

@@ -160,6 +160,7 @@ def _written(response: AnyResponse) -> _Meta:
 
 FILE_NAME = "audit.log"
 _JOURNAL_NOTICE = b"<5>"  # the priority "notice" of the journal
+_GATHER_SECONDS = 0.02  # between two writes: the way to the thread and the file costs as much as a request
 Write = Callable[[bytes], None]
 
 
@@ -188,6 +189,7 @@ class AuditLog:
                 with trio.CancelScope(shield=True):  # entries that have left the queue must be written
                     lost = await trio.to_thread.run_sync(self._write_entries, *self._take())
                     self._lost += lost
+                await trio.sleep(_GATHER_SECONDS)
         finally:
             self._lost += self._write_entries(*self._take())
 

@@ -16,6 +16,8 @@ from typing import Any
 import trio
 
 _READ_BYTES = 64 * 1024
+_PIECE_BYTES = 64 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
+_NOTHING = memoryview(b"")
 
 
 class TlsStream(trio.abc.Stream):
@@ -38,7 +40,8 @@ class TlsStream(trio.abc.Stream):
         self._tls = context.wrap_bio(
             self._arrived, self._leaving, server_side=server_side, server_hostname=server_hostname
         )
-        self._unsent = memoryview(b"")  # encrypted bytes that the kernel has not taken yet
+        self._unsent = _NOTHING  # encrypted bytes that the kernel has not taken yet
+        self._is_drained = False  # everything that arrived has been returned, and the stream goes on
         self._broken = False
 
     async def do_handshake(self) -> None:
@@ -68,6 +71,9 @@ class TlsStream(trio.abc.Stream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Return the bytes that have come, at most ``max_bytes``, or b"" at the end of the stream."""
         self._check()
+        if self._is_drained:  # OpenSSL would say so by an exception, which costs more than to decrypt a request
+            await self._fill()
+            self._is_drained = False
         while True:
             data = self._decrypted(max_bytes or _READ_BYTES)
             if data is not None:
@@ -83,6 +89,7 @@ class TlsStream(trio.abc.Stream):
                 parts.append(part)
                 left -= len(part)
                 if not part or not (self._arrived.pending or self._tls.pending()):
+                    self._is_drained = bool(part)
                     break
         except ssl.SSLWantReadError:
             pass
@@ -130,9 +137,11 @@ class TlsStream(trio.abc.Stream):
 
     def _encrypt(self, data: bytes | bytearray | memoryview) -> None:
         self._check()
-        if data:
+        for start in range(0, len(data), _PIECE_BYTES):
+            if start and not self._unsent:
+                self._push()
             try:
-                self._tls.write(data)
+                self._tls.write(memoryview(data)[start : start + _PIECE_BYTES])
             except ssl.SSLError as error:
                 raise self._break(error) from error
 
@@ -151,7 +160,7 @@ class TlsStream(trio.abc.Stream):
                 return False
             except OSError as error:
                 raise self._break(error) from error
-            self._unsent = self._unsent[sent:]
+            self._unsent = self._unsent[sent:] or _NOTHING  # an empty view would keep all its bytes alive
         return True
 
     # -- ending ------------------------------------------------------------------------------------------------

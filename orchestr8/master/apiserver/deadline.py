@@ -18,12 +18,14 @@ _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None
 @contextmanager
 def request_deadline(seconds: float) -> Iterator[None]:
     """Bound one request like trio.fail_after. Raises trio.TooSlowError."""
-    with trio.fail_after(seconds) as scope:
+    with trio.CancelScope(relative_deadline=seconds) as scope:
         token = _scope.set(scope)
         try:
             yield
         finally:
             _scope.reset(token)
+    if scope.cancelled_caught:
+        raise trio.TooSlowError
 
 
 @contextmanager
