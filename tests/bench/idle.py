@@ -63,7 +63,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
         "leader": leading,
         "pods": _PODS,
     }
-    etcd_memory, etcd_cpu = ([beside[key]] if key in beside else [] for key in ("memory", "cpu"))
+    etcd_memory, etcd_cpu = beside.get("memory"), beside.get("cpu")
     swarm_memory, swarm_cpu = "Docker Swarm manager 64-73 MiB, worker 54-56 MiB", "Docker Swarm 0.3-0.8 %"
     worst: dict[str, Any] = {"judged": "max"}
     return [
@@ -72,7 +72,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "MB",
             pss(masters),
             target=MASTER_TARGET_MB,
-            beside=etcd_memory,
+            peer=etcd_memory,
             published=swarm_memory,
             details=details,
             **worst,
@@ -98,7 +98,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "%",
             [cpu[leading]],
             target=CPU_TARGET_PERCENT,
-            beside=etcd_cpu,
+            peer=etcd_cpu,
             published=swarm_cpu,
             **worst,
         ),
@@ -107,7 +107,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "%",
             [cpu[name] for name in followers],
             target=CPU_TARGET_PERCENT,
-            beside=etcd_cpu,
+            peer=etcd_cpu,
             published=swarm_cpu,
             **worst,
         ),

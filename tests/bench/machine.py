@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import platform
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -27,7 +28,7 @@ def describe() -> dict[str, Any]:
         "memory_mib": int(fields["MemTotal"].split()[0]) // 1024,
         "system": release.get("PRETTY_NAME", "").strip('"'),
         "kernel": platform.release(),
-        "python": platform.python_version(),
+        "python": f"{platform.python_version()} ({Path(sys.executable).resolve()})",
         "podman": _output("podman", "--version"),
         "crun": _output("crun", "--version").splitlines()[0:1],
         **busyness(),

@@ -2,7 +2,7 @@
 
 A row of a table there begins with a figure's name; what was measured, whether it was met and what stood beside it are
 taken from the run, the other cells are people's words. The lines between the two marks of the run's program tell when
-and on what it ran.
+and on what it ran. Later runs are compared with this one (regressions.py).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from tests.bench import regressions
 from tests.bench.figures import spread
 from tests.bench.machine import ROOT
 
@@ -35,8 +36,10 @@ def _row(line: str, figures: Mapping[str, Any]) -> str:
     if figure is None:
         return line
     met = {None: "", True: "yes", False: "**no**"}[figure["met"]]
-    beside = "; ".join(f"{each['label']} {spread(each['values'], figure['unit'])}" for each in figure["beside"])
-    cells = [name, target, f"**{spread(figure['values'], figure['unit'])}**", met, beside, others, bounds]
+    series = [figure["peer"], *figure["beside"]] if figure["peer"] else figure["beside"]
+    beside = "; ".join(f"{each['label']} {spread(each['values'], figure['unit'])}" for each in series)
+    ratio = f"; {figure['ratio']:.2f} x the peer" if figure["peer"] else ""
+    cells = [name, target, f"**{spread(figure['values'], figure['unit'])}**{ratio}", met, beside, others, bounds]
     return f"| {' | '.join(cells)} |"
 
 
@@ -54,4 +57,6 @@ def _run(results: Mapping[str, Any]) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(filled(PAGE.read_text(), json.loads(Path(sys.argv[1]).read_text())))
+    document = json.loads(Path(sys.argv[1]).read_text())
+    PAGE.write_text(filled(PAGE.read_text(), document))
+    regressions.record(document)

@@ -44,7 +44,7 @@ def one(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             "s",
             taken,
             target=ONE_TARGET_SECONDS,
-            beside=[Series("podman run -d --net none", podman)],
+            peer=Series("podman run -d --net none", podman),
             published="Docker Swarm 0.55 s",
         ),
         Figure("the same by `orchestr8 apply -f`, start of the command line included", "s", cli),
@@ -62,7 +62,7 @@ def shown(cluster: Cluster, repetitions: int) -> list[Figure]:
 
     both = [(processor_seconds(cluster.cli), processor_seconds(cluster.kubectl)) for _ in range(repetitions + 1)]
     ours, theirs = zip(*both[1:], strict=True)  # the first fill their caches
-    return [Figure("`orchestr8 get pods`, processor time", "s", ours, beside=[Series("kubectl get pods", theirs)])]
+    return [Figure("`orchestr8 get pods`, processor time", "s", ours, peer=Series("kubectl get pods", theirs))]
 
 
 def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
@@ -88,7 +88,7 @@ def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             "s",
             taken,
             target=FIFTY_TARGET_SECONDS,
-            beside=[Series("25 podman run on each of the two", podman)],
+            peer=Series("25 podman run on each of the two", podman),
             published="Docker Swarm 7.6 s",
             details={"cpu_seconds_of_hosts": used},
         )
@@ -111,7 +111,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
                 on_node.append(bare.kill_and_see(command))
                 by_api.append(watch.wait(again, f"{name} runs again") - began)
             podman.append(bare.restart_seconds(worker, number))
-    beside = [Series("podman --restart=always", podman)]
+    peer = Series("podman --restart=always", podman)
     published = "Docker Swarm 5.55 s"
     return [
         Figure(
@@ -119,7 +119,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             "s",
             on_node,
             target=RESTART_TARGET_SECONDS,
-            beside=beside,
+            peer=peer,
             published=published,
         ),
         Figure(
@@ -127,7 +127,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             "s",
             by_api,
             target=RESTART_TARGET_SECONDS,
-            beside=beside,
+            peer=peer,
             published=published,
         ),
     ]

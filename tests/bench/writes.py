@@ -32,11 +32,18 @@ def in_the_store(seconds: float, beside: dict[str, Series]) -> list[Figure]:
     figures = []
     for writers in WRITERS:
         at = found[str(writers)]
-        compared = [*_etcd(beside, writers), Series("follower", [at["follower"]["per_second"]])]
+        compared = [Series("follower", [at["follower"]["per_second"]])]
         if writers == 1:
             compared.append(Series("bare write + fdatasync", [bare]))
         figures.append(
-            _rate(f"writes/s, {writers} writers inside the leader", writers, at["leader"]["per_second"], compared, at)
+            _rate(
+                f"writes/s, {writers} writers inside the leader",
+                writers,
+                at["leader"]["per_second"],
+                beside,
+                compared,
+                at,
+            )
         )
     return figures
 
@@ -55,10 +62,10 @@ def through_the_api(cluster: Cluster, way: Way, seconds: float, beside: dict[str
         for role, name in (("leader", leader), ("follower", follower)):
             load = wrk.Load(urls[name], "PUT", f"{CONFIG_MAPS}/bench-@", _CONFIG_MAP, headers)
             answered[role] = wrk.run(cluster.lab, load, writers, seconds)
-        compared = [*_etcd(beside, writers), Series("follower", [answered["follower"].per_second])]
+        compared = [Series("follower", [answered["follower"].per_second])]
         details = {role: vars(each) for role, each in answered.items()}
         rate = answered["leader"].per_second
-        figures.append(_rate(f"writes/s, {writers} clients of the HTTPS API", writers, rate, compared, details))
+        figures.append(_rate(f"writes/s, {writers} clients of the HTTPS API", writers, rate, beside, compared, details))
     return [*figures, *_eight_clients(cluster, urls[leader], headers, seconds)]
 
 
@@ -74,22 +81,20 @@ def _eight_clients(cluster: Cluster, url: str, headers: tuple[tuple[str, str], .
     ]
 
 
-def _rate(name: str, writers: int, rate: float, compared: Sequence[Series], details: dict[str, Any]) -> Figure:
+def _rate(
+    name: str, writers: int, rate: float, etcd: dict[str, Series], compared: Sequence[Series], details: dict[str, Any]
+) -> Figure:
     return Figure(
         name.replace("1 writers", "1 writer").replace("1 clients", "1 client"),
         "/s",
         [rate],
         target=TARGETS.get(writers),
         at_least=True,
+        peer=etcd.get(f"writes {writers}"),
         beside=compared,
         published=_PUBLISHED[writers],
         details=details,
     )
-
-
-def _etcd(beside: dict[str, Series], writers: int) -> list[Series]:
-    key = f"writes {writers}"
-    return [beside[key]] if key in beside else []
 
 
 def _make(ask: Requests, number: int) -> None:

@@ -10,6 +10,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 
 _CLIENTS = (1, 32)
 _NEW = '{"metadata":{"name":"@"},"spec":{"schedulerName":"nobody","containers":[{"name":"c","image":"i:1"}]}}'
+_OTHER_PODS = "/api/v1/namespaces/kube-public/pods"  # so that the lists keep their length
 _LABELS = '{"metadata":{"labels":{"changed":"#"}}}'
 
 
@@ -28,7 +29,7 @@ def measure(cluster: Cluster, seconds: float) -> list[Figure]:
             "list of 500 pods": wrk.Load(url, "GET", f"{PODS}?limit=500", "", bearer),
             "list of 5,000 pods": wrk.Load(url, "GET", f"{PODS}?resourceVersion=0", "", bearer),
             # By names of its own: what is there already is refused, and not counted.
-            "create": wrk.Load(url, "POST", PODS, _NEW, json, fresh=f"new-{clients}-"),
+            "create": wrk.Load(url, "POST", _OTHER_PODS, _NEW, json, fresh=f"new-{clients}-"),
             "patch": wrk.Load(url, "PATCH", f"{PODS}/there-0@", _LABELS, merge),
         }
         for name, load in loads.items():

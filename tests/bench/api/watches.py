@@ -17,6 +17,7 @@ _CHANGES_PER_SECOND = 100
 _RECONNECTING = 500
 _DELIVERY_TARGET_MS = 100.0
 _WATCH_TARGET_KB = 40.0
+_RECONNECT_TARGET_SECONDS = 2.0
 
 
 def delivered(cluster: Cluster, seconds: float, counts: tuple[int, ...]) -> list[Figure]:
@@ -58,6 +59,7 @@ def reconnected(cluster: Cluster) -> list[Figure]:
             f"{_RECONNECTING} clients connect again at once: the last one watches",
             "s",
             [found["last_s"]],
+            target=_RECONNECT_TARGET_SECONDS,
             beside=beside,
         )
     ]

@@ -1,0 +1,70 @@
+"""Name the figures that are worse than in the last committed run, whatever the speed of the machine of the day.
+
+A figure with a peer is judged by its ratio to that peer. Other times and rates are judged after correcting them by how
+much slower all peers have become (the median); sizes are compared as they are.
+"""
+
+from __future__ import annotations
+
+import json
+import statistics
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+_FOLDER = Path(__file__).with_name("committed")
+_TOLERATED = 1.1
+_BY_SPEED = ("/s", "s", "ms", "us", "%")
+_MORE_IS_BETTER = ("/s", "ratio")
+
+Medians = Mapping[str, Mapping[str, Any]]  # by a figure's name: unit, ours, peer
+
+
+def record(results: Mapping[str, Any]) -> None:
+    """Make the figures of a run those that later runs are compared with; figures that it lacks stay."""
+    medians = {**_committed(results["program"]), **medians_of(results)}
+    lines = [f" {json.dumps(name)}: {json.dumps(each)}" for name, each in medians.items()]
+    _FOLDER.mkdir(exist_ok=True)
+    (_FOLDER / f"{results['program']}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def report(results: Mapping[str, Any]) -> str:
+    before, now = _committed(results["program"]), medians_of(results)
+    worse = worse_by(before, now)
+    head = (
+        f"worse than in the last committed run by more than a tenth: {len(worse)} of {len(before.keys() & now.keys())}"
+    )
+    return "\n".join([head, *(f"  {factor:.2f} x  {name}" for name, factor in worse.items())])
+
+
+def medians_of(results: Mapping[str, Any]) -> Medians:
+    return {
+        each["name"]: {"unit": each["unit"], "ours": each["median"], "peer": each["peer"] and each["peer"]["median"]}
+        for each in results["figures"]
+    }
+
+
+def worse_by(before: Medians, now: Medians) -> dict[str, float]:
+    """Return the figures that are worse by more than a tenth, each with its factor."""
+    ours, peers = _factors(before, now, "ours"), _factors(before, now, "peer")
+    peers = {name: factor for name, factor in peers.items() if now[name]["unit"] in _BY_SPEED}
+    machine = statistics.median(peers.values()) if peers else 1.0
+    corrected = {
+        name: factor / peers.get(name, machine) if now[name]["unit"] in _BY_SPEED else factor
+        for name, factor in ours.items()
+    }
+    return {name: factor for name, factor in corrected.items() if factor > _TOLERATED}
+
+
+def _factors(before: Medians, now: Medians, whose: str) -> dict[str, float]:
+    """Return how many times worse each figure has become that both runs have."""
+    return {
+        name: (each[whose] / before[name][whose]) ** (-1 if each["unit"] in _MORE_IS_BETTER else 1)
+        for name, each in now.items()
+        if name in before and each[whose] and before[name][whose]
+    }
+
+
+def _committed(program: str) -> Medians:
+    file = _FOLDER / f"{program}.json"
+    return json.loads(file.read_text()) if file.exists() else {}

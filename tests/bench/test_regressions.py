@@ -1,0 +1,29 @@
+"""Test that a slower program is named, and a slower machine is not."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.bench import regressions
+from tests.bench.figures import Figure, Series, as_json
+
+
+def run(machine=1.0, **worse):
+    """Return the results of a machine that takes so many times as long, with some figures worse by a factor."""
+    figures = [
+        Figure("get", "ms", [2 * machine * worse.get("get", 1)], peer=Series("peer", [4 * machine])),
+        Figure("writes", "/s", [900 / machine / worse.get("writes", 1)], peer=Series("peer", [600 / machine])),
+        Figure("alone", "s", [3 * machine * worse.get("alone", 1)]),
+        Figure("memory", "MB", [40 * worse.get("memory", 1)]),
+    ]
+    return {"program": "some", "figures": [as_json(each) for each in figures]}
+
+
+@pytest.mark.parametrize("machine", [0.5, 1.0, 2.0])
+@pytest.mark.parametrize("name", ["get", "writes", "alone", "memory"])
+def test_only_what_is_worse_by_more_than_a_tenth_is_named(monkeypatch, tmp_path, machine, name):
+    monkeypatch.setattr(regressions, "_FOLDER", tmp_path)
+    regressions.record(run())
+    for factor in (0.5, 1.09):
+        assert regressions.report(run(machine, **{name: factor})).endswith(": 0 of 4")
+    assert regressions.report(run(machine, **{name: 1.25})).endswith(f": 1 of 4\n  1.25 x  {name}")
