@@ -20,17 +20,17 @@ _BYTES_MAX = 8 * 1024  # a longer object is seldom one of many
 class _Same:
     """Wrap an object so that it equals every object of equal content."""
 
-    __slots__ = ("noun", "text")
+    __slots__ = ("struct", "text")
 
-    def __init__(self, noun: ApiStruct, text: bytes) -> None:
-        self.noun = noun
+    def __init__(self, struct: ApiStruct, text: bytes) -> None:
+        self.struct = struct
         self.text = text
 
     def __hash__(self) -> int:
         return hash(self.text)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Same) and self.text == other.text and type(self.noun) is type(other.noun)
+        return isinstance(other, _Same) and self.text == other.text and type(self.struct) is type(other.struct)
 
 
 def cached_by_content(function: Callable[[N], R]) -> Callable[[N], R]:
@@ -38,11 +38,11 @@ def cached_by_content(function: Callable[[N], R]) -> Callable[[N], R]:
 
     @lru_cache(_MOST)
     def answer(same: _Same) -> R:
-        return function(same.noun)  # type: ignore[arg-type]
+        return function(same.struct)  # type: ignore[arg-type]
 
     @wraps(function)
-    def ask(noun: N) -> R:
-        text = msgspec.json.encode(noun)
-        return answer(_Same(noun, text)) if len(text) <= _BYTES_MAX else function(noun)
+    def ask(struct: N) -> R:
+        text = msgspec.json.encode(struct)
+        return answer(_Same(struct, text)) if len(text) <= _BYTES_MAX else function(struct)
 
     return ask

@@ -165,8 +165,8 @@ class BackupFolder:
         except (FileNotFoundError, msgspec.MsgspecError):
             return None
 
-    def note_verified(self, found: LastVerified) -> None:
-        write_private(self.path / _VERIFIED, msgspec.json.encode(found))
+    def note_verified(self, verified: LastVerified) -> None:
+        write_private(self.path / _VERIFIED, msgspec.json.encode(verified))
 
     def _entry(self, name: str) -> BackupEntry:
         path = self.path / name

@@ -42,7 +42,7 @@ class OutputFormat:
 
     @property
     def is_whole(self) -> bool:
-        """Whether it shows whole objects rather than the server's tables."""
+        """Tell whether the format shows whole objects rather than the server's tables."""
         return self.name not in ("", "wide", "name")
 
     def show(self, document: Any, *, header: bool = True) -> None:

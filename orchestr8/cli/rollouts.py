@@ -201,7 +201,7 @@ class PodProblemFinder:
 
     @property
     def is_hopeless(self) -> bool:
-        """Whether the problem has stayed the same for a while and does not pass by itself."""
+        """Tell whether the problem has stayed the same for a while and does not pass by itself."""
         return bool(self.problem and self.problem.get("lasting")) and time.monotonic() - self._since >= _SURE_SECONDS
 
     def look(self, workload: Document, *, at_once: bool = False) -> None:

@@ -86,7 +86,7 @@ class Channels:
 
     @property
     def waiting(self) -> bool:
-        """Whether a message has arrived that select does not report."""
+        """Tell whether a message has arrived that select does not report."""
         return bool(self._early) or self._sock.pending() > 0
 
     def received(self) -> Iterator[tuple[int, bytes]]:

@@ -32,9 +32,9 @@ _log = structlog.get_logger("orchestr8.master")
 
 def status_json(raft: RaftStatus) -> dict[str, Any]:
     """Return the store's figures, JSON-able; ages in seconds."""
-    audit, holdings = raft.audit, raft.stats
+    audit, stats = raft.audit, raft.stats
     return {
-        **(_held(holdings) if holdings is not None else {}),
+        **(_stats_json(stats) if stats is not None else {}),
         "selfCheck": None
         if audit is None
         else {
@@ -46,47 +46,47 @@ def status_json(raft: RaftStatus) -> dict[str, Any]:
     }
 
 
-def _held(holdings: StoreStats) -> dict[str, Any]:
-    ago, p99 = holdings.snapshot_seconds_ago, holdings.sync_p99_seconds
+def _stats_json(stats: StoreStats) -> dict[str, Any]:
+    ago, p99 = stats.snapshot_seconds_ago, stats.sync_p99_seconds
     return {
-        "objects": holdings.objects,
+        "objects": stats.objects,
         "objectsMax": limits.STORE_OBJECTS,
-        "bytes": holdings.store_bytes,
+        "bytes": stats.store_bytes,
         "bytesMax": limits.STORE_BYTES,
-        "journalBytes": holdings.journal_bytes,
+        "journalBytes": stats.journal_bytes,
         "snapshotSecondsAgo": None if ago is None else round(ago, 1),
-        "diskFreeBytes": holdings.disk_free_bytes,
-        "diskTotalBytes": holdings.disk_total_bytes,
-        "shortOfRoom": holdings.low_on_space,
+        "diskFreeBytes": stats.disk_free_bytes,
+        "diskTotalBytes": stats.disk_total_bytes,
+        "shortOfRoom": stats.low_on_space,
         "fsyncP99Seconds": None if p99 is None else round(p99, 4),
     }
 
 
 def warnings(raft: RaftStatus) -> list[str]:
     """Return the warnings about the master that answers."""
-    messages, holdings = [], raft.stats
+    messages, stats = [], raft.stats
     if raft.disk_error:
         messages.append(
             f"{raft.node_id} cannot write its journal: {raft.disk_error}; free space on its state directory"
         )
     messages += map(stale_disk_message, raft.stale_disks)
-    if holdings is None:
+    if stats is None:
         return messages
-    for name in holdings.masters_low_on_space:
-        free = f" ({holdings.disk_free_bytes // limits.MIB} MiB)" if name == raft.node_id else ""
+    for name in stats.masters_low_on_space:
+        free = f" ({stats.disk_free_bytes // limits.MIB} MiB)" if name == raft.node_id else ""
         messages.append(
             f"{name}: No space left on the disk of its state directory{free}: it leads no more than it must; free space"
             " there (default /var/lib/orchestr8/master)"
         )
-    p99 = holdings.sync_p99_seconds
+    p99 = stats.sync_p99_seconds
     if p99 is not None and p99 > SLOW_SYNC_SECONDS:
         messages.append(
             f"the disk of {raft.node_id} is slow: one fsync in a hundred takes {p99:.2f} s or more and writes wait:"
             " look who else writes to it (iostat -x), or give the state directory a faster one"
         )
-    full = max(holdings.objects / limits.STORE_OBJECTS, holdings.store_bytes / limits.STORE_BYTES)
+    full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
     if full > FULL_WARNING_SHARE:
-        size = f"{holdings.objects} objects, {holdings.store_bytes // limits.MIB} MiB"
+        size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
         messages.append(
             f"the store is {full:.0%} full ({size}): at 100 % nothing can be created; delete what is not needed"
         )
@@ -152,17 +152,17 @@ def metrics(raft: RaftStatus) -> str:
             f"orchestr8_state_digest_age_seconds {audit.seconds_ago:.0f}",
         ]
     if raft.stats is not None:
-        lines += _holdings_metrics(raft.stats)
+        lines += _stats_metrics(raft.stats)
     return "\n".join(lines) + "\n"
 
 
-def _holdings_metrics(holdings: StoreStats) -> list[str]:
+def _stats_metrics(stats: StoreStats) -> list[str]:
     gauges = {
-        "orchestr8_store_objects": ("Objects in the store.", holdings.objects),
-        "orchestr8_store_bytes": ("Bytes of all objects, as the store's limit counts them.", holdings.store_bytes),
-        "orchestr8_journal_bytes": ("Bytes of the journal on disk.", holdings.journal_bytes),
-        "orchestr8_disk_free_bytes": ("Free bytes on the disk of the state.", holdings.disk_free_bytes),
-        "orchestr8_disk_short": ("1 while this master is short of room on its disk.", int(holdings.low_on_space)),
+        "orchestr8_store_objects": ("Objects in the store.", stats.objects),
+        "orchestr8_store_bytes": ("Bytes of all objects, as the store's limit counts them.", stats.store_bytes),
+        "orchestr8_journal_bytes": ("Bytes of the journal on disk.", stats.journal_bytes),
+        "orchestr8_disk_free_bytes": ("Free bytes on the disk of the state.", stats.disk_free_bytes),
+        "orchestr8_disk_short": ("1 while this master is short of room on its disk.", int(stats.low_on_space)),
     }
     lines = []
     for name, (text, value) in gauges.items():
@@ -172,12 +172,12 @@ def _holdings_metrics(holdings: StoreStats) -> list[str]:
         "# TYPE orchestr8_fsync_seconds histogram",
     ]
     total = 0
-    for bound, count in zip((*BOUNDS_SECONDS, "+Inf"), holdings.sync_counts, strict=True):
+    for bound, count in zip((*BOUNDS_SECONDS, "+Inf"), stats.sync_counts, strict=True):
         total += count
         lines.append(f'orchestr8_fsync_seconds_bucket{{le="{bound}"}} {total}')
     return [
         *lines,
-        f"orchestr8_fsync_seconds_sum {holdings.sync_sum_seconds:.6f}",
+        f"orchestr8_fsync_seconds_sum {stats.sync_sum_seconds:.6f}",
         f"orchestr8_fsync_seconds_count {total}",
     ]
 

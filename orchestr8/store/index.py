@@ -75,7 +75,7 @@ class ObjectIndex:
         self, kind: str, namespace: str | None, after: tuple[str, str], limit: int
     ) -> tuple[list[StoredObject], int]:
         """Return the first ``limit`` objects behind ``after``, a (namespace, name), and how many follow them."""
-        found: list[StoredObject] = []
+        objects: list[StoredObject] = []
         remaining = 0
         namespaces = self._by_kind.get(kind, {})
         for each in sorted(namespaces) if namespace is None else (namespace,):
@@ -83,10 +83,10 @@ class ObjectIndex:
                 continue
             names = namespaces[each].sorted_names
             first = bisect_right(names, after[1]) if each == after[0] else 0
-            taken = names[first : first + limit - len(found)]
-            found += map(namespaces[each].objects.__getitem__, taken)
+            taken = names[first : first + limit - len(objects)]
+            objects += map(namespaces[each].objects.__getitem__, taken)
             remaining += len(names) - first - len(taken)
-        return found, remaining
+        return objects, remaining
 
     def count_of(self, kind: str, namespace: str | None) -> int:
         namespaces = self._by_kind.get(kind, {})

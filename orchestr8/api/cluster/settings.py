@@ -131,8 +131,8 @@ def defaults() -> dict[str, Any]:
     return _merge_defaults(_UNLESS_SET, _values_of(ClusterSettingsSpec()))
 
 
-def _values_of(noun: ApiStruct) -> dict[str, Any]:
-    values = {name: getattr(noun, field.attribute) for name, field in fields_of(type(noun)).items()}
+def _values_of(struct: ApiStruct) -> dict[str, Any]:
+    values = {name: getattr(struct, field.attribute) for name, field in fields_of(type(struct)).items()}
     return {
         name: _values_of(item)
         if isinstance(item, ApiStruct)

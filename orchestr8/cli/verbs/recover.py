@@ -148,14 +148,14 @@ def _found_cluster(folder: Path, settings: MasterSettings, copy: SurvivingCopy, 
     from orchestr8.raft.files.disk import FolderDisk
     from orchestr8.raft.membership.lost_quorum import continue_as_only_voter
 
-    async def found() -> Members:
+    async def found_cluster() -> Members:
         async with FolderDisk(folder / "raft") as disk:
             return await continue_as_only_voter(
                 _decrypted(disk, folder), copy, own_rpc_address(settings), lost, random.SystemRandom()
             )
 
     try:
-        return trio.run(found)
+        return trio.run(found_cluster)
     except OSError as error:
         raise Failure(
             f"{folder}/raft: {error.strerror or error}: nothing was changed", "free some space and try again"

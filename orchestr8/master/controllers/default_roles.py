@@ -250,10 +250,10 @@ _BINDINGS = (
 
 def _summed(roles: Iterable[ClusterRole]) -> dict[str, ClusterRole]:
     """Return the roles with their rules filled in; an aggregate stands behind those that it takes over."""
-    found: dict[str, ClusterRole] = {}
+    by_name: dict[str, ClusterRole] = {}
     for role in roles:
-        found[role.metadata.name] = aggregated(role, found.values())
-    return found
+        by_name[role.metadata.name] = aggregated(role, by_name.values())
+    return by_name
 
 
 ROLES = _summed(_ROLES)

@@ -207,8 +207,8 @@ def _matched(rule: PodFailurePolicyRule, pod: Pod, name: str) -> str:
                 return f"Container {status.name} for pod {name} failed with exit code {end.exit_code}"
         return ""
     wanted = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
-    found = next((each.type for each in pod.status.conditions if (each.type, each.status) in wanted), None)
-    return f"Pod {name} has condition {found}" if found is not None else ""
+    condition_type = next((each.type for each in pod.status.conditions if (each.type, each.status) in wanted), None)
+    return f"Pod {name} has condition {condition_type}" if condition_type is not None else ""
 
 
 def _is_meant(wanted: PodFailurePolicyOnExitCodesRequirement, container: str, exit_code: int) -> bool:

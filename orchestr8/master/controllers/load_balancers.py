@@ -116,19 +116,19 @@ def _reached(
     try:
         if not _wants_pool(service, pools):
             able = [name for name in fit.nodes if local is None or name in local]
-            found = ports.take(service, able)
-            return LoadBalancerState(found, "NodeAddresses" if found else "NoHealthyNode", "")
-        found = pools.take(service)
+            addresses = ports.take(service, able)
+            return LoadBalancerState(addresses, "NodeAddresses" if addresses else "NoHealthyNode", "")
+        addresses = pools.take(service)
     except NoAddressAvailable as error:
         return LoadBalancerState((), "NoAddress", str(error))
-    wanted = pools.node_selector(found[0]).items()
+    wanted = pools.node_selector(addresses[0]).items()
     able = [name for name, labels in fit.nodes.items() if wanted <= labels.items()]
     serving = [name for name in able if local is None or name in local]
-    node = choose_announcer(found[0], api.announcer(service), serving or able)
+    node = choose_announcer(addresses[0], api.announcer(service), serving or able)
     return (
-        LoadBalancerState(found, api.ANNOUNCED, node)
+        LoadBalancerState(addresses, api.ANNOUNCED, node)
         if node
-        else LoadBalancerState(found, "NoHealthyNode", "no node can announce it")
+        else LoadBalancerState(addresses, "NoHealthyNode", "no node can announce it")
     )
 
 
@@ -154,11 +154,11 @@ def _with_status(service: Service, reached: LoadBalancerState, now: datetime) ->
     if reached.reason:
         status = "True" if reached.reason in (api.ANNOUNCED, "NodeAddresses") else "False"
         since = transition_time(before, status, to_seconds(now))
-        found = Condition(
+        condition = Condition(
             type=api.CONDITION, status=status, reason=reached.reason, message=reached.message,
             last_transition_time=since,
         )  # fmt: skip
-        conditions = (*others, found)
+        conditions = (*others, condition)
     ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in reached.addresses)
     changed = msgspec.structs.replace(
         service.status, conditions=conditions, load_balancer=LoadBalancerStatus(ingress=ingress)

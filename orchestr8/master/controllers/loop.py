@@ -76,13 +76,13 @@ async def run_controllers(
     names: NameGenerator,
     heartbeats: HeartbeatTimes,
     settings: ControllerSettings | None = None,
-    let_in: AdmitTransaction | None = None,
+    admit: AdmitTransaction | None = None,
     evidence_source: HostEvidenceSource = NO_HOST_EVIDENCE,
 ) -> None:
     """Run all controllers during one term of leadership, until cancelled."""
     settings = settings or ControllerSettings()
     detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
-    await run(controllers(settings, names, detector), leadership, store, clock, names, let_in)
+    await run(controllers(settings, names, detector), leadership, store, clock, names, admit)
 
 
 async def run(
@@ -91,12 +91,12 @@ async def run(
     store: StateReader,
     clock: Clock,
     names: NameGenerator,
-    let_in: AdmitTransaction | None = None,
+    admit: AdmitTransaction | None = None,
 ) -> None:
     """Run these controllers until cancelled."""
     async with trio.open_nursery() as nursery:
         note_sender, note_receiver = trio.open_memory_channel[tuple[str, PlannedEvent]](_NOTES_WAITING)
-        context = _Context(leadership, store, clock, names, note_sender, let_in or _as_it_is)
+        context = _Context(leadership, store, clock, names, note_sender, admit or _as_it_is)
         workers = [_Worker(controller, context) for controller in which]
         for worker in workers:
             nursery.start_soon(worker.run)
@@ -151,14 +151,14 @@ class _Context:
         clock: Clock,
         names: NameGenerator,
         notes: trio.MemorySendChannel[tuple[str, PlannedEvent]],
-        let_in: AdmitTransaction,
+        admit: AdmitTransaction,
     ) -> None:
         self._leadership = leadership
         self._notes = notes
         self.store = store
         self.clock = clock
         self.names = names
-        self.let_in = let_in
+        self.admit = admit
 
     def now(self) -> Moment:
         return Moment(self.clock.now(), self.clock.monotonic_seconds())
@@ -255,7 +255,7 @@ class _Worker:
     async def _execute(self, key: Key, plan: Plan, txns: list[Txn]) -> None:
         try:
             for txn in txns:
-                await self._context.propose(await self._context.let_in(self._controller.name, txn))
+                await self._context.propose(await self._context.admit(self._controller.name, txn))
         except _OVERTAKEN as error:
             self._failed(key, error, _BACKOFF_SECONDS_FIRST)
         except Orchestr8Error as error:

@@ -89,11 +89,11 @@ class LoadedImageService:
                 continue
         return await self._record(report)
 
-    async def _record(self, told: LoadedParams) -> dict[str, Any]:
-        image = self._store.view().get(LoadedImage, "", told.image)
+    async def _record(self, params: LoadedParams) -> dict[str, Any]:
+        image = self._store.view().get(LoadedImage, "", params.image)
         if image is None:
-            raise NotFound(f"loaded image {told.image} is gone")
-        shall = with_node_state(image, told.on)
+            raise NotFound(f"loaded image {params.image} is gone")
+        shall = with_node_state(image, params.on)
         if shall != image:
             step = TransactionStep((unchanged(image),), (put(shall),))
             await self._store.propose(transaction(self._names.uid(), [step]))

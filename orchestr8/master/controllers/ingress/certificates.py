@@ -57,7 +57,7 @@ def certificates(
 ) -> tuple[tuple[IngressCertificate, ...], tuple[CertificateSelection, ...], dict[str, list[str]]]:
     """Return what proxies get, for whom it is presented, and for each Ingress (namespace/name) what is wrong."""
     owned = host_owners(ingresses)
-    found: dict[str, IngressCertificate] = {}
+    by_secret: dict[str, IngressCertificate] = {}
     problems: dict[str, list[str]] = defaultdict(list)
     of_host: dict[str, list[str]] = defaultdict(list)
     for ingress in ingresses:
@@ -72,11 +72,15 @@ def certificates(
             if isinstance(pair, str):
                 problems[f"{namespace}/{name}"].append(f"secret {secret} {pair}")
                 continue
-            found[secret] = pair
+            by_secret[secret] = pair
             for host in tls.hosts:
                 if owned[host.lower()] == namespace:
                     of_host[host.lower()].append(secret)
-    return tuple(found[secret] for secret in sorted(found)), _shown(owned, of_host, sorted(found)), dict(problems)
+    return (
+        tuple(by_secret[secret] for secret in sorted(by_secret)),
+        _shown(owned, of_host, sorted(by_secret)),
+        dict(problems),
+    )
 
 
 def _shown(

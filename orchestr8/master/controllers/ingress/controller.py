@@ -51,8 +51,8 @@ _CONFIG_BYTES_MAX = OBJECT_BYTES_DATA * 7 // 10  # base64 in the object makes fo
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Plan all of it at once; ``key`` is always the same."""
-    found = view.get(ClusterSettings, "", cluster_settings.NAME) or cluster_settings.DEFAULTS
-    settings = found.spec.ingress
+    stored_settings = view.get(ClusterSettings, "", cluster_settings.NAME) or cluster_settings.DEFAULTS
+    settings = stored_settings.spec.ingress
     running = [pod for pod in view.list(Pod, names.NAMESPACE) if pod.metadata.labels.get(names.POD_LABEL) == "proxy"]
     nodes = proxy_pods.proxy_nodes(view.list(Node), settings)
     writes = proxy_pods.proxy_writes(nodes, running, settings)
