@@ -66,7 +66,7 @@ def restart_seconds(host: Host, number: int) -> float:
 def remove_all(host: Host) -> None:
     listed = json.loads(host.run(["podman", "ps", "-a", "--format", "json", "--filter", "label=bare=yes"]).stdout)
     if listed:
-        host.run(["podman", "rm", "-f", "-t", "0", *(found["Id"] for found in listed)], timeout_seconds=180)
+        host.run(["podman", "rm", "-f", "-t", "0", *(container["Id"] for container in listed)], timeout_seconds=180)
 
 
 def kill_and_see(command: Sequence[str], seconds: float = 30) -> float:

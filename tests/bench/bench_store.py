@@ -46,23 +46,23 @@ def bare_fdatasync(folder: Path, seconds: float = 1.0) -> float:
 
 
 def load(master: Master, writers: int, seconds: float) -> dict[str, Any]:
-    found = master.ask("load", writers=writers, seconds=seconds, bytes=256, prefix=f"{master.name}-{writers}")
-    return {name: value for name, value in found.items() if name != "answer"}
+    answer = master.ask("load", writers=writers, seconds=seconds, bytes=256, prefix=f"{master.name}-{writers}")
+    return {name: value for name, value in answer.items() if name != "answer"}
 
 
 def rates(cluster: Masters, seconds: float) -> dict[str, Any]:
     leader = cluster.leader()
     follower = cluster.followers()[0]
-    found: dict[str, Any] = {}
+    by_writers: dict[str, Any] = {}
     for writers in (1, 16, 128):
-        found[str(writers)] = {
+        by_writers[str(writers)] = {
             "leader": load(leader, writers, seconds),
             "follower": load(follower, writers, seconds),
         }
-    return found
+    return by_writers
 
 
-def told(master: Master, seconds: float) -> None:
+def start_probe_load(master: Master, seconds: float) -> None:
     master.acks.clear()
     master.order("load", writers=1, seconds=seconds, bytes=256, prefix="probe", tell=True)
     wait_for(lambda: len(master.acks) >= 20)
@@ -73,7 +73,7 @@ def leader_killed(cluster: Masters, rounds: int) -> list[float]:
     for _ in range(rounds):
         leader = cluster.leader()
         survivor = cluster.followers()[0]
-        told(survivor, 6.0)
+        start_probe_load(survivor, 6.0)
         killed = time.monotonic()
         cluster.kill(leader.name)
         survivor.answer(40)
@@ -91,7 +91,7 @@ def handed_over(cluster: Masters, rounds: int) -> list[float]:
     for _ in range(rounds):
         leader = cluster.leader()
         survivor = cluster.followers()[0]
-        told(survivor, 3.0)
+        start_probe_load(survivor, 3.0)
         began = time.monotonic()
         assert leader.ask("transfer")["handed_over"]
         survivor.answer(40)

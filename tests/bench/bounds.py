@@ -121,7 +121,7 @@ def installed(cluster: Masters, name: str) -> dict[str, Any]:
 
 def of_kind(kind: str, objects: int, folder: Path) -> dict[str, Any]:
     state = state_of(kind, objects)
-    found: dict[str, Any] = {"kind": kind, "objects": objects, "state_bytes": state.json_bytes}
+    measurements: dict[str, Any] = {"kind": kind, "objects": objects, "state_bytes": state.json_bytes}
     with masters(folder) as cluster:
         names = list(cluster.members)
         for name in names[:2]:
@@ -130,29 +130,29 @@ def of_kind(kind: str, objects: int, folder: Path) -> dict[str, Any]:
         del state
         began = time.monotonic()
         cluster.start(*names[:2])
-        found["start_up_seconds"] = round(time.monotonic() - began, 2)
+        measurements["start_up_seconds"] = round(time.monotonic() - began, 2)
         leader = cluster.leader()
-        found["start_up_to_leader_seconds"] = round(time.monotonic() - began, 2)
-        found["rss_mb_after_start"] = machine.memory_mb(pid_of(leader))["rss"]
+        measurements["start_up_to_leader_seconds"] = round(time.monotonic() - began, 2)
+        measurements["rss_mb_after_start"] = machine.memory_mb(pid_of(leader))["rss"]
         for master in cluster.running.values():
             master.order("tick")
-        found["far_behind"] = installed(cluster, names[2])
+        measurements["far_behind"] = installed(cluster, names[2])
         leader = cluster.leader()
-        found["small_writes"] = churned(cluster, leader, kind, objects, 5, puts=1)
+        measurements["small_writes"] = churned(cluster, leader, kind, objects, 5, puts=1)
         # for as long as it takes until every master has made a snapshot of its own
-        found["own_snapshot"] = churned(cluster, leader, kind, objects, 25, writers=4, puts=8)
+        measurements["own_snapshot"] = churned(cluster, leader, kind, objects, 25, writers=4, puts=8)
         leader = cluster.leader()
         away = next(name for name in names if name != leader.name)
         cluster.kill(away)
-        found["heavy_writes"] = churned(cluster, leader, kind, objects, 20, writers=16, puts=50)
-        found["old_follower"] = installed(cluster, away)
+        measurements["heavy_writes"] = churned(cluster, leader, kind, objects, 20, writers=16, puts=50)
+        measurements["old_follower"] = installed(cluster, away)
         cluster.kill()
         began = time.monotonic()
         cluster.start()
-        found["restart_seconds"] = round(time.monotonic() - began, 2)
+        measurements["restart_seconds"] = round(time.monotonic() - began, 2)
         cluster.leader()
-        found["restart_to_leader_seconds"] = round(time.monotonic() - began, 2)
-    return found
+        measurements["restart_to_leader_seconds"] = round(time.monotonic() - began, 2)
+    return measurements
 
 
 def empty_rss_mb(folder: Path) -> float:
@@ -161,22 +161,24 @@ def empty_rss_mb(folder: Path) -> float:
         return machine.memory_mb(pid_of(cluster.leader()))["rss"]
 
 
-def figures(found: dict[str, Any], empty_mb: float) -> list[Figure]:
-    what = f"{found['objects']:,} {found['kind']}s"
-    runs = [found["small_writes"], found["own_snapshot"], found["heavy_writes"]]
-    started = [found["start_up_to_leader_seconds"], found["restart_to_leader_seconds"]]
-    disk = [run["disk_bytes"] / found["state_bytes"] for run in runs]
+def figures(measurements: dict[str, Any], empty_mb: float) -> list[Figure]:
+    what = f"{measurements['objects']:,} {measurements['kind']}s"
+    runs = [measurements["small_writes"], measurements["own_snapshot"], measurements["heavy_writes"]]
+    started = [measurements["start_up_to_leader_seconds"], measurements["restart_to_leader_seconds"]]
+    disk = [run["disk_bytes"] / measurements["state_bytes"] for run in runs]
     largest = [max(run["rss_mb"].values()) for run in runs]
-    per_10k = [(mb - empty_mb) / found["objects"] * 10_000 for mb in largest]
+    per_10k = [(mb - empty_mb) / measurements["objects"] * 10_000 for mb in largest]
     pauses = {
-        "small writes": _of_all(found["small_writes"]),
-        "making its own snapshot under writes": _of_all(found["own_snapshot"]),
-        "heavy writes": _of_all(found["heavy_writes"]),
-        "sending a snapshot": [found[way]["sender"] for way in ("far_behind", "old_follower")],
-        "installing a snapshot": [found[way]["receiver"] for way in ("far_behind", "old_follower")],
+        "small writes": _of_all(measurements["small_writes"]),
+        "making its own snapshot under writes": _of_all(measurements["own_snapshot"]),
+        "heavy writes": _of_all(measurements["heavy_writes"]),
+        "sending a snapshot": [measurements[way]["sender"] for way in ("far_behind", "old_follower")],
+        "installing a snapshot": [measurements[way]["receiver"] for way in ("far_behind", "old_follower")],
     }
     return [
-        Figure(f"{what}: start of a master to leader", "s", started, START_UP_SECONDS, judged="max", details=found),
+        Figure(
+            f"{what}: start of a master to leader", "s", started, START_UP_SECONDS, judged="max", details=measurements
+        ),
         *(_pause(f"{what}: longest pause, {when}", stalls) for when, stalls in pauses.items()),
         Figure(f"{what}: journal and snapshots beside the state, at most", "x", disk, DISK_RATIO, judged="max"),
         Figure(f"{what}: RSS of a master, at most", "MB", largest, RSS_MB, judged="max"),
@@ -225,12 +227,12 @@ def whole_master(objects: int) -> list[Figure]:
         cluster.start_master("m1")
         until("it serves reads", lambda: api.items("/api/v1/pods?limit=1"), holds=bool, seconds=60)
         seconds = time.monotonic() - began
-        found = api.get("/orchestr8/v1/status")
-        assert found["store"]["objects"] >= objects - _OWN, found["store"]
+        status = api.get("/orchestr8/v1/status")
+        assert status["store"]["objects"] >= objects - _OWN, status["store"]
         rss_mb = machine.memory_mb(cluster.processes["m1-master"].inner_pid)["rss"]
     what = f"{objects:,} objects, {_PODS:,} of them Pods: whole master"
     return [
-        Figure(f"{what}, start to first read", "s", [seconds], START_UP_SECONDS, details=found["store"]),
+        Figure(f"{what}, start to first read", "s", [seconds], START_UP_SECONDS, details=status["store"]),
         Figure(f"{what}, RSS then", "MB", [rss_mb], RSS_MB),
     ]
 

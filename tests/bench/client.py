@@ -36,9 +36,9 @@ class Way:
 
     def __init__(self, inside: Inside, kubeconfig: Path) -> None:
         self._inside = inside
-        found = access.load([kubeconfig])
-        self._context = access.ssl_context(found)
-        self.servers = found.servers
+        credentials = access.load([kubeconfig])
+        self._context = access.ssl_context(credentials)
+        self.servers = credentials.servers
 
     def connect(self, server: str, *, timeout_seconds: float = 30) -> http.client.HTTPSConnection:
         place = urlsplit(server)
@@ -73,12 +73,12 @@ class Requests:
         return data
 
     def __call__(self, method: str, path: str, body: object = None, media_type: str = JSON) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.bytes(method, path, body, media_type))
-        return found
+        answer: dict[str, Any] = json.loads(self.bytes(method, path, body, media_type))
+        return answer
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self("GET", path)["items"]
-        return found
+        objects: list[dict[str, Any]] = self("GET", path)["items"]
+        return objects
 
 
 class Watch:

@@ -17,16 +17,16 @@ def measure(folder: Path) -> list[Figure]:
     output = folder / "scheduler.json"
     program = [sys.executable, str(ROOT / "tests/bench/bench_scheduler.py"), "--output", str(output)]
     subprocess.run(program, cwd=ROOT, stdout=subprocess.DEVNULL, check=True, timeout=300)
-    found = json.loads(output.read_text())
-    beside = Series("one by one, no families", [found["one_by_one"]["pods_per_second"]])
+    results = json.loads(output.read_text())
+    beside = Series("one by one, no families", [results["one_by_one"]["pods_per_second"]])
     return [
         Figure(
-            f"scheduler decisions/s at {found['nodes']:,} nodes, {name}",
+            f"scheduler decisions/s at {results['nodes']:,} nodes, {name}",
             "/s",
             [each["pods_per_second"]],
             beside=[beside],
             published=_PUBLISHED,
             details=each,
         )
-        for name, each in found["results"].items()
+        for name, each in results["results"].items()
     ]

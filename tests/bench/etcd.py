@@ -36,14 +36,14 @@ def measure(writers: tuple[int, ...], seconds: float, kills: int, idle_seconds: 
     with Lab(hosts=NAMES) as lab, Inside(lab.segment) as inside:
         members = _Members(lab, inside)
         members.start()
-        found = {"memory": Series("etcd member", [memory_mb(pid)["pss"] for pid in members.pids().values()])}
+        series = {"memory": Series("etcd member", [memory_mb(pid)["pss"] for pid in members.pids().values()])}
         time.sleep(2)
-        found["cpu"] = Series("etcd member", list(cpu_percent(members.pids(), idle_seconds).values()))
+        series["cpu"] = Series("etcd member", list(cpu_percent(members.pids(), idle_seconds).values()))
         for count in writers:
             rate = wrk.run(lab, _put(members.leader()), count, seconds).per_second
-            found[f"writes {count}"] = Series("etcd, JSON gateway", [rate])
-        found["killed"] = Series("etcd", [members.kill_the_leader() for _ in range(kills)])
-        return found
+            series[f"writes {count}"] = Series("etcd, JSON gateway", [rate])
+        series["killed"] = Series("etcd", [members.kill_the_leader() for _ in range(kills)])
+        return series
 
 
 class _Members:
@@ -62,12 +62,12 @@ class _Members:
 
     def leader(self) -> Host:
         def leads() -> list[str]:
-            found = []
+            leaders = []
             for name in self._processes:
                 status = self._ask(self._lab[name].ip, "/v3/maintenance/status", {})
                 if status.get("leader") == status["header"]["member_id"]:
-                    found.append(name)
-            return found
+                    leaders.append(name)
+            return leaders
 
         (name,) = until("etcd has a leader", leads, holds=lambda names: len(names) == 1)
         return self._lab[name]
@@ -111,8 +111,8 @@ class _Members:
         try:
             connection = self._connect(ip)
             try:
-                found: dict[str, Any] = json.loads(_exchange(connection, path, json.dumps(body)))
-                return found
+                answer: dict[str, Any] = json.loads(_exchange(connection, path, json.dumps(body)))
+                return answer
             finally:
                 connection.close()
         except (OSError, http.client.HTTPException) as error:

@@ -69,11 +69,11 @@ def handed_over(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
         leader = cluster.leader()
         with writing(_survivors(cluster, way, leader)) as writers:
             process = cluster.processes.pop(f"{leader}-master")
-            told = time.monotonic()
+            signalled_at = time.monotonic()
             process.send_signal(signal.SIGTERM)
             process.wait(timeout=20)
-            ended.append(time.monotonic() - told)
-            before, after = writers.longest_silence(told)
+            ended.append(time.monotonic() - signalled_at)
+            before, after = writers.longest_silence(signalled_at)
             gaps.append(after - before)
         _back(cluster, leader)
     return [
@@ -111,7 +111,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
     with Requests(way, server) as ask, watching(way, server, PODS) as watch, watching(way, server, NODES) as nodes:
         ask("POST", DEPLOYMENTS, deployment(app, replicas))
         pods = _Pods(app)
-        watch.wait(lambda kind, found: pods.see(kind, found).running() == replicas, f"{replicas} pods Running")
+        watch.wait(lambda kind, pod: pods.see(kind, pod).running() == replicas, f"{replicas} pods Running")
         host = cluster.lab[pods.some_node()]
         lost = replicas - pods.running(but_on=host.name)
         began = time.monotonic()
@@ -119,7 +119,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
         cluster.processes.pop(f"{host.name}-worker")
         silent = nodes.wait(_node(host.name, ready=False), f"{host.name} NotReady") - began
         replaced = watch.wait(
-            lambda kind, found: pods.see(kind, found).running(but_on=host.name) == replicas,
+            lambda kind, pod: pods.see(kind, pod).running(but_on=host.name) == replicas,
             f"the pods of {host.name} Running elsewhere",
         )
         host.boot()
@@ -136,11 +136,11 @@ class _Pods:
         self._app = app
         self._pods: dict[str, dict[str, Any]] = {}
 
-    def see(self, kind: str, found: dict[str, Any]) -> _Pods:
-        if found["metadata"].get("labels", {}).get("app") == self._app:
-            self._pods[found["metadata"]["name"]] = found
+    def see(self, kind: str, pod: dict[str, Any]) -> _Pods:
+        if pod["metadata"].get("labels", {}).get("app") == self._app:
+            self._pods[pod["metadata"]["name"]] = pod
             if kind == "DELETED":
-                del self._pods[found["metadata"]["name"]]
+                del self._pods[pod["metadata"]["name"]]
         return self
 
     def running(self, but_on: str = "") -> int:
@@ -151,7 +151,7 @@ class _Pods:
 
 
 def _node(name: str, *, ready: bool) -> Callable[[str, dict[str, Any]], bool]:
-    return lambda _, found: bool(found["metadata"]["name"] == name and is_ready(found) == ready)
+    return lambda _, node: bool(node["metadata"]["name"] == name and is_ready(node) == ready)
 
 
 def _survivors(cluster: Cluster, way: Way, leader: str) -> list[Open]:

@@ -96,7 +96,7 @@ async def _follow(connection: RpcConnection) -> None:
 
 if __name__ == "__main__":
     folder, wanted, addresses, *options = sys.argv[1:]
-    found = files.load_authority(Path(folder))
-    if found is None:
+    loaded_authority = files.load_authority(Path(folder))
+    if loaded_authority is None:
         sys.exit(f"{folder} holds no CA")
-    trio.run(main, found, int(wanted), addresses.split(","), "--follow" in options)
+    trio.run(main, loaded_authority, int(wanted), addresses.split(","), "--follow" in options)

@@ -29,9 +29,9 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
         with watching(way, way.servers[0], PODS) as watch:
             running: set[str] = set()
 
-            def all_running(_: str, found: dict[str, Any]) -> bool:
-                if is_running(found):
-                    running.add(found["metadata"]["name"])
+            def all_running(_: str, pod: dict[str, Any]) -> bool:
+                if is_running(pod):
+                    running.add(pod["metadata"]["name"])
                 return len(running) == _PODS
 
             ask("POST", DEPLOYMENTS, deployment("idle", _PODS))
@@ -51,8 +51,8 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
     leading = f"{leader}-master"
     followers = [name for name in masters if name != leading]
 
-    def pss(names: Sequence[str], found: dict[str, dict[str, float]] = memory) -> list[float]:
-        return [found[name]["pss"] for name in names if name in found]
+    def pss(names: Sequence[str], by_name: dict[str, dict[str, float]] = memory) -> list[float]:
+        return [by_name[name]["pss"] for name in names if name in by_name]
 
     with_podman = [memory[name]["pss"] + podman.get(name, {"pss": 0.0})["pss"] for name in workers]
     cpu_with_podman = [cpu[name] + cpu.get(f"{name} podman", 0.0) for name in workers]

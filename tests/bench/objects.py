@@ -46,8 +46,8 @@ def pod_spec(command: Sequence[str]) -> dict[str, Any]:
 
 
 def phase(pod: dict[str, Any]) -> str:
-    found: str = pod.get("status", {}).get("phase", "")
-    return found
+    pod_phase: str = pod.get("status", {}).get("phase", "")
+    return pod_phase
 
 
 def is_running(pod: dict[str, Any]) -> bool:

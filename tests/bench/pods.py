@@ -104,8 +104,8 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             command = ("sleep", str(number))
             with running_pod(ask, way, f"killed-{number}", command) as (_, name), watching(way, server, PODS) as watch:
 
-                def again(_: str, found: dict[str, Any], name: str = name) -> bool:
-                    return found["metadata"]["name"] == name and restarts(found) == 1 and is_running(found)
+                def again(_: str, pod: dict[str, Any], name: str = name) -> bool:
+                    return pod["metadata"]["name"] == name and restarts(pod) == 1 and is_running(pod)
 
                 began = time.monotonic()
                 on_node.append(bare.kill_and_see(command))
@@ -137,9 +137,9 @@ def until_running(watch: Watch, count: int, seconds: float = 120) -> float:
     """When (monotonic) the last of so many pods was seen Running."""
     running: set[str] = set()
 
-    def all_running(kind: str, found: dict[str, Any]) -> bool:
-        if kind != "DELETED" and is_running(found):
-            running.add(found["metadata"]["name"])
+    def all_running(kind: str, pod: dict[str, Any]) -> bool:
+        if kind != "DELETED" and is_running(pod):
+            running.add(pod["metadata"]["name"])
         return len(running) == count
 
     return watch.wait(all_running, f"{count} pods Running", seconds)
@@ -155,7 +155,7 @@ def running_pod(
         ask("POST", PODS, pod(name, command))
         yield watch.wait(_running(name), f"{name} Running") - began, name
         ask("DELETE", f"{PODS}/{name}")
-        watch.wait(lambda kind, found: kind == "DELETED" and found["metadata"]["name"] == name, f"{name} gone")
+        watch.wait(lambda kind, pod: kind == "DELETED" and pod["metadata"]["name"] == name, f"{name} gone")
 
 
 def remove_deployment(ask: Requests, way: Way, name: str, replicas: int, seconds: float = 120) -> None:
@@ -163,9 +163,9 @@ def remove_deployment(ask: Requests, way: Way, name: str, replicas: int, seconds
     with watching(way, way.servers[0], PODS) as watch:
         gone: set[str] = set()
 
-        def all_gone(kind: str, found: dict[str, Any]) -> bool:
+        def all_gone(kind: str, pod: dict[str, Any]) -> bool:
             if kind == "DELETED":
-                gone.add(found["metadata"]["name"])
+                gone.add(pod["metadata"]["name"])
             return len(gone) >= replicas
 
         ask("DELETE", f"{DEPLOYMENTS}/{name}", {"propagationPolicy": "Background"})
@@ -180,9 +180,9 @@ def _by_command_line(cluster: Cluster, ask: Requests, way: Way, name: str) -> fl
         cluster.cli("apply", "-f", str(file))
         seconds = watch.wait(_running(name), f"{name} Running") - began
         ask("DELETE", f"{PODS}/{name}")
-        watch.wait(lambda kind, found: kind == "DELETED" and found["metadata"]["name"] == name, f"{name} gone")
+        watch.wait(lambda kind, pod: kind == "DELETED" and pod["metadata"]["name"] == name, f"{name} gone")
     return seconds
 
 
 def _running(name: str) -> Any:
-    return lambda _, found: found["metadata"]["name"] == name and is_running(found)
+    return lambda _, pod: pod["metadata"]["name"] == name and is_running(pod)

@@ -34,9 +34,11 @@ def bound_and_listed(cluster: Cluster, way: Way, repetitions: int) -> list[Figur
     with Requests(way, server) as ask:
         with hollow_nodes(cluster, ask, follow=False):
             silent = _bound(ask, way, server, repetitions, lambda: None)
-        found: list[Figure] = []
+        list_figures: list[Figure] = []
         with hollow_nodes(cluster, ask, follow=True):
-            followed = _bound(ask, way, server, repetitions, lambda: found.extend([_listed(ask), _memory(cluster)]))
+            followed = _bound(
+                ask, way, server, repetitions, lambda: list_figures.extend([_listed(ask), _memory(cluster)])
+            )
     return [
         Figure(
             f"{REPLICAS:,} replicas bound on {NODES_WANTED} hollow nodes, apply to all bound",
@@ -52,7 +54,7 @@ def bound_and_listed(cluster: Cluster, way: Way, repetitions: int) -> list[Figur
             target=BOUND_TARGET_SECONDS,
             published=_PUBLISHED_BOUND,
         ),
-        *found[-2:],
+        *list_figures[-2:],
     ]
 
 
@@ -64,9 +66,9 @@ def _bound(ask: Requests, way: Way, server: str, repetitions: int, while_there: 
         with watching(way, server, PODS) as watch:
             bound: set[str] = set()
 
-            def all_bound(_: str, found: dict[str, Any], bound: set[str] = bound) -> bool:
-                if found["spec"].get("nodeName"):
-                    bound.add(found["metadata"]["name"])
+            def all_bound(_: str, pod: dict[str, Any], bound: set[str] = bound) -> bool:
+                if pod["spec"].get("nodeName"):
+                    bound.add(pod["metadata"]["name"])
                 return len(bound) == REPLICAS
 
             began = time.monotonic()

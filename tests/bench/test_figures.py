@@ -25,11 +25,11 @@ def test_a_target_is_met_by_what_is_judged(figure: Figure, met: bool | None) -> 
 
 def test_the_document_holds_every_value_and_what_was_measured_beside_it() -> None:
     figure = Figure("a", "s", [0.25, 0.75, 0.5], target=1, beside=[Series("bare", [0.125])])
-    found = as_json(figure)
-    assert (found["median"], found["min"], found["max"], found["repetitions"]) == (0.5, 0.25, 0.75, 3)
-    assert found["values"] == [0.25, 0.75, 0.5]
-    assert (found["target_is"], found["met"]) == ("at most", True)
-    assert found["beside"] == [
+    document = as_json(figure)
+    assert (document["median"], document["min"], document["max"], document["repetitions"]) == (0.5, 0.25, 0.75, 3)
+    assert document["values"] == [0.25, 0.75, 0.5]
+    assert (document["target_is"], document["met"]) == ("at most", True)
+    assert document["beside"] == [
         {"label": "bare", "repetitions": 1, "median": 0.125, "min": 0.125, "max": 0.125, "values": [0.125]}
     ]
 

@@ -28,10 +28,10 @@ def in_the_store(seconds: float, beside: dict[str, Series]) -> list[Figure]:
     with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, masters(Path(folder)) as cluster:
         bare = bench_store.bare_fdatasync(Path(folder))
         cluster.start()
-        found = bench_store.rates(cluster, seconds)
+        rates = bench_store.rates(cluster, seconds)
     figures = []
     for writers in WRITERS:
-        at = found[str(writers)]
+        at = rates[str(writers)]
         compared = [Series("follower", [at["follower"]["per_second"]])]
         if writers == 1:
             compared.append(Series("bare write + fdatasync", [bare]))
@@ -73,11 +73,11 @@ def _eight_clients(cluster: Cluster, url: str, headers: tuple[tuple[str, str], .
     """The two loads that the Kubernetes API server was measured with."""
     get = wrk.Load(url, "GET", f"{CONFIG_MAPS}/bench-000", "", headers)
     create = wrk.Load(url, "POST", CONFIG_MAPS, _CONFIG_MAP, headers, fresh="fresh-")
-    found = {"get": wrk.run(cluster.lab, get, 8, seconds), "create": wrk.run(cluster.lab, create, 8, seconds)}
+    by_verb = {"get": wrk.run(cluster.lab, get, 8, seconds), "create": wrk.run(cluster.lab, create, 8, seconds)}
     published = {"get": "Kubernetes 4,261/s", "create": "Kubernetes 1,966/s"}
     return [
         Figure(f"API {verb}, 8 clients", "/s", [each.per_second], published=published[verb], details=vars(each))
-        for verb, each in found.items()
+        for verb, each in by_verb.items()
     ]
 
 

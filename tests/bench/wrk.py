@@ -57,10 +57,10 @@ def run(lab: Lab, load: Load, connections: int, seconds: float) -> Answered:
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:g}s", "--timeout", "10s", "-s", str(script), load.url]
     printed = lab.outside(command, timeout_seconds=seconds + 30)
     (line,) = (line for line in printed.splitlines() if line.startswith("RESULT "))
-    found = json.loads(line.removeprefix("RESULT "))
-    answered = found["requests"] - found["refused"]
+    result = json.loads(line.removeprefix("RESULT "))
+    answered = result["requests"] - result["refused"]
     return Answered(
-        answered / found["seconds"], found["p50_ms"], found["p99_ms"], int(found["refused"]), int(found["lost"])
+        answered / result["seconds"], result["p50_ms"], result["p99_ms"], int(result["refused"]), int(result["lost"])
     )
 
 

@@ -45,9 +45,9 @@ class Api:
 
     def __init__(self, inside: Inside, kubeconfig: Path) -> None:
         self._inside = inside
-        found = access.load([kubeconfig])
-        self._context = access.ssl_context(found)
-        self._servers = list(found.servers)
+        credentials = access.load([kubeconfig])
+        self._context = access.ssl_context(credentials)
+        self._servers = list(credentials.servers)
 
     def at(self, master_ip: str) -> Api:
         """The same client, but of this master alone."""
@@ -59,8 +59,8 @@ class Api:
         return self.request("GET", path)
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self.get(path)["items"]
-        return found
+        objects: list[dict[str, Any]] = self.get(path)["items"]
+        return objects
 
     def request(
         self,

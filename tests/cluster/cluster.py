@@ -125,9 +125,9 @@ class Cluster:
         until(
             "all masters are connected and agree on a leader",
             lambda: [self.api.at(master.ip).get("/orchestr8/v1/status") for master in self.masters],
-            holds=lambda told: (
-                all(status["quorum"] and all(each["connected"] for each in status["masters"]) for status in told)
-                and len({status["leader"] for status in told}) == 1
+            holds=lambda statuses: (
+                all(status["quorum"] and all(each["connected"] for each in status["masters"]) for status in statuses)
+                and len({status["leader"] for status in statuses}) == 1
             ),
             seconds=60,
         )
@@ -144,7 +144,7 @@ class Cluster:
 
     def leader(self) -> str:
         """The master that leads, as the masters that answer see it."""
-        return str(until("a master leads", self.status, holds=lambda found: found.get("leader"))["leader"])
+        return str(until("a master leads", self.status, holds=lambda status: status.get("leader"))["leader"])
 
     # -- clients ------------------------------------------------------------------------------------
 

@@ -27,21 +27,21 @@ def running(host: Host, pod: dict[str, Any] | None = None) -> set[Container]:
     listed = host.run(["podman", "ps", "--format", "json", "--filter", f"label={label}"]).stdout
     return {
         Container(
-            id=found["Id"],
-            pod_uid=found["Labels"]["io.orchestr8.pod.uid"],
-            name=found["Labels"]["io.orchestr8.container.name"],
-            pid=int(found["Pid"]),
-            started_at=int(found["StartedAt"]),
+            id=container["Id"],
+            pod_uid=container["Labels"]["io.orchestr8.pod.uid"],
+            name=container["Labels"]["io.orchestr8.container.name"],
+            pid=int(container["Pid"]),
+            started_at=int(container["StartedAt"]),
         )
-        for found in json.loads(listed)
-        if not found["IsInfra"]
+        for container in json.loads(listed)
+        if not container["IsInfra"]
     }
 
 
 def only(host: Host, pod: dict[str, Any]) -> Container:
     """The pod's one container."""
-    (found,) = running(host, pod)
-    return found
+    (container,) = running(host, pod)
+    return container
 
 
 def kill(host: Host, container: Container) -> None:
@@ -71,8 +71,8 @@ def _control(host: Host, container: Container, v1_controller: str, v1_name: str,
 
 def podman_events(host: Host) -> list[dict[str, Any]]:
     """What happened to containers, oldest first: ``Status`` start, died, remove ...; ``timeNano``, ``Attributes``."""
-    told = host.run(["podman", "events", "--stream=false", "--since=1h", "--format=json", "--filter=type=container"])
-    return [json.loads(line) for line in told.stdout.splitlines()]
+    result = host.run(["podman", "events", "--stream=false", "--since=1h", "--format=json", "--filter=type=container"])
+    return [json.loads(line) for line in result.stdout.splitlines()]
 
 
 def podman_service_pid(host: Host) -> int:

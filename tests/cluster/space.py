@@ -29,9 +29,9 @@ class Space:
 
     def path(self, kind: str, name: str = "", subresource: str = "") -> str:
         """Of a kind's list in this namespace, or of one object in it."""
-        found = by_name(kind)
-        root = f"/apis/{found.group}/{found.version}" if found.group else f"/api/{found.version}"
-        parts = [root, "namespaces", self.name, found.plural, name, subresource]
+        kind_info = by_name(kind)
+        root = f"/apis/{kind_info.group}/{kind_info.version}" if kind_info.group else f"/api/{kind_info.version}"
+        parts = [root, "namespaces", self.name, kind_info.plural, name, subresource]
         return "/".join(part for part in parts if part)
 
     def create(self, *objects: Object) -> None:
@@ -101,13 +101,13 @@ class Space:
         until(
             f"the backends of {service} are {sorted(wanted)}",
             lambda: self.backends(service),
-            holds=lambda found: found == wanted,
+            holds=lambda backends: backends == wanted,
             seconds=seconds,
         )
 
     def address(self, service: str) -> str:
-        found: str = self.get("Service", service)["spec"]["clusterIP"]
-        return found
+        cluster_ip: str = self.get("Service", service)["spec"]["clusterIP"]
+        return cluster_ip
 
     def events(self, name: str) -> set[str]:
         """The reasons of the events about the object of this name."""

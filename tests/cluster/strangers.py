@@ -31,14 +31,14 @@ class Stranger:
 
     def authority(self) -> ca.Authority:
         """The cluster's own CA, as only somebody on a master's disk can have it."""
-        found = files.load_authority(_disk(self.master, "master"))
-        assert found is not None
-        return found
+        authority = files.load_authority(_disk(self.master, "master"))
+        assert authority is not None
+        return authority
 
     def worker_identity(self, worker: Host) -> TlsIdentity:
-        found = files.load_identity(_disk(worker, "worker"))
-        assert found is not None
-        return found
+        identity = files.load_identity(_disk(worker, "worker"))
+        assert identity is not None
+        return identity
 
     def made_identity(
         self, subject: certificates.CertificateSubject, authority: ca.Authority, now: dt.datetime

@@ -36,17 +36,17 @@ def create_backup(cluster: Cluster) -> str:
 
 def running(cluster: Cluster, here: Space, *apps: str) -> set[containers.Container]:
     """The containers of these pods, each with its process."""
-    found = [pod for app in apps for pod in here.pods(app)]
-    return {each for worker in cluster.workers for pod in found for each in containers.running(worker, pod)}
+    pods = [pod for app in apps for pod in here.pods(app)]
+    return {each for worker in cluster.workers for pod in pods for each in containers.running(worker, pod)}
 
 
 def test_every_master_has_made_a_backup_by_itself(cluster: Cluster) -> None:
-    told = until(
+    backups = until(
         "each master has a backup",
         lambda: cluster.api.get("/orchestr8/v1/backups")["masters"],
         holds=lambda masters: sorted(each["master"] for each in masters if each["entries"]) == ["m1", "m2", "m3"],
     )
-    assert {entry["header"]["reason"] for each in told for entry in each["entries"]} >= {"first"}
+    assert {entry["header"]["reason"] for each in backups for entry in each["entries"]} >= {"first"}
     keys = {host.run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout for host in cluster.masters}
     assert len(keys) == 1, "the masters hold different recovery keys"
     listed = cluster.cli("backup", "list")
@@ -84,7 +84,7 @@ def test_a_restore_brings_back_what_was_and_running_pods_never_notice(cluster: C
         until(
             "the pods that the backup does not know are stopped",
             lambda: [each for worker in cluster.workers for each in containers.running(worker, late)],
-            holds=lambda found: not found,
+            holds=lambda remaining: not remaining,
         )
         here.live_pods("web", 2)
         here.live_pods("kept", 1)
@@ -135,7 +135,9 @@ def begin_anew(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
     command = [ORCHESTR8, "master", "init", f"--restore={file}", f"--name={first.name}", *options]
     printed = first.run(command).stdout
     cluster.start_master(first.name)
-    until("the restored master leads", cluster.status, holds=lambda told: told["quorum"] and told["leader"] == "m1")
+    until(
+        "the restored master leads", cluster.status, holds=lambda status: status["quorum"] and status["leader"] == "m1"
+    )
     return {line.split()[-1]: line for line in re.findall(r"orchestr8 (join .* --master --name \S+)", printed)}
 
 
@@ -145,7 +147,7 @@ def wait_voters(cluster: Cluster) -> None:
     until(
         "all masters vote",
         cluster.status,
-        holds=lambda told: sorted(each["role"] for each in told["masters"]) == ["leader", "voter", "voter"],
+        holds=lambda status: sorted(each["role"] for each in status["masters"]) == ["leader", "voter", "voter"],
     )
 
 

@@ -232,8 +232,8 @@ def test_a_body_that_makes_no_object_is_refused_where_it_is_wrong(
     cluster: Cluster, stranger: Stranger, body: bytes, code: int, where: str
 ) -> None:
     admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
-    found, answer = stranger.ask(f"POST {CONFIG_MAPS}?dryRun=All", body, admin, content_type="application/json")
-    assert found == code, answer
+    status_code, answer = stranger.ask(f"POST {CONFIG_MAPS}?dryRun=All", body, admin, content_type="application/json")
+    assert status_code == code, answer
     if code >= 400:
         assert answer["kind"] == "Status" and where in answer["message"]
 
@@ -282,8 +282,8 @@ def test_requests_that_make_no_sense_are_refused(cluster: Cluster, stranger: Str
         (f"GET {CONFIG_MAPS}", {"x_long": "x" * (2 * limits.HTTP_HEADER_BYTES)}, 431),
     ]
     for request, headers, code in cases:
-        found, answer = stranger.ask(request, b"", admin, **headers)
-        assert (found, answer["kind"]) == (code, "Status"), f"{request}: {answer}"
+        status_code, answer = stranger.ask(request, b"", admin, **headers)
+        assert (status_code, answer["kind"]) == (code, "Status"), f"{request}: {answer}"
     assert stranger.say(API_PORT, b"\0\1\2\r\n\r\n", admin).startswith(b"HTTP/1.1 400 ")
 
 

@@ -29,7 +29,7 @@ def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None
     status = until(
         "nothing is warned of but this machine's own disk, and that when it is slow",
         lambda: json.loads(cluster.cli("status", "-o", "json")),
-        holds=lambda told: len(told["warnings"]) == ((told["store"]["fsyncP99Seconds"] or 0) > SLOW_SYNC_SECONDS),
+        holds=lambda status: len(status["warnings"]) == ((status["store"]["fsyncP99Seconds"] or 0) > SLOW_SYNC_SECONDS),
         seconds=90,
     )
     assert status["quorum"] and status["leader"] in {"m1", "m2", "m3"}
@@ -42,13 +42,13 @@ def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None
 
 def test_each_master_answers_and_says_the_same(cluster: Cluster) -> None:
     for master in cluster.masters:
-        told = cluster.kubectl(f"--server=https://{master.ip}:6443", "get", "nodes", "-o", "name")
-        assert told.split() == ["node/w1", "node/w2"]
+        output = cluster.kubectl(f"--server=https://{master.ip}:6443", "get", "nodes", "-o", "name")
+        assert output.split() == ["node/w1", "node/w2"]
 
 
 def test_the_cluster_s_settings_are_there_to_be_edited(cluster: Cluster) -> None:
-    found = ("get", "clustersettings", "cluster", "-o", "jsonpath={.spec.nodes.podPidsLimit}")
-    assert cluster.kubectl(*found) == "4096"
+    get_limit = ("get", "clustersettings", "cluster", "-o", "jsonpath={.spec.nodes.podPidsLimit}")
+    assert cluster.kubectl(*get_limit) == "4096"
 
 
 def test_a_node_tells_what_it_offers(cluster: Cluster) -> None:
@@ -61,8 +61,8 @@ def test_a_node_tells_what_it_offers(cluster: Cluster) -> None:
 
 @pytest.mark.conformance("Replica Set, run basic image")
 def test_the_example_runs_on_both_workers_and_all_its_pods_answer(cluster: Cluster, here: Space) -> None:
-    told = cluster.kubectl("apply", "-n", here.name, "-f", str(EXAMPLE))
-    assert "deployment.apps/web created" in told and "service/web created" in told
+    output = cluster.kubectl("apply", "-n", here.name, "-f", str(EXAMPLE))
+    assert "deployment.apps/web created" in output and "service/web created" in output
     cluster.kubectl("rollout", "status", "-n", here.name, "deployment/web", "--timeout=60s")
     pods = here.live_pods("web", 3)
     assert {pod["status"]["phase"] for pod in pods} == {"Running"}

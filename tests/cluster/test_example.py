@@ -39,8 +39,8 @@ def test_the_example_with_numbers_claims_and_a_policy(cluster: Cluster, here: Sp
     for name in ("friend", "stranger"):
         here.pod_when(name, "runs", is_live)
     name = f"notes-0.notes.{here.name}.svc.cluster.local"
-    told = cluster.cli("exec", "-n", here.name, "friend", "--", "nslookup", name)
-    assert f"Address: {first['status']['podIP']}" in told
+    output = cluster.cli("exec", "-n", here.name, "friend", "--", "nslookup", name)
+    assert f"Address: {first['status']['podIP']}" in output
 
     def answer(who: str) -> str:
         """From the pod's network; a static busybox has no client that works."""

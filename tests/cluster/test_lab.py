@@ -154,10 +154,10 @@ def test_a_kept_lab_stays_until_it_is_taken_down_by_name(machine_unchanged: None
     with Lab(hosts=["a"], keep="to look at") as lab:
         pass
     assert lab.id not in record.sweep()
-    found = record.load(lab.id)
-    assert found is not None
+    lab_record = record.load(lab.id)
+    assert lab_record is not None
     assert record.kept("to look at") == [lab.id]
-    assert found.owner_pid == os.getpid()
+    assert lab_record.owner_pid == os.getpid()
     subprocess.run([sys.executable, "-m", "tests.cluster.lab", "down", lab.id], cwd=ROOT, check=True)
     lab.down()
     assert traces(lab.id) == []

@@ -36,15 +36,15 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 @contextmanager
 def writing(cluster: Cluster, namespace: str) -> Iterator[dict[str, Any]]:
     """Clients write all the time while the block runs; what they were told is in the dictionary at its end."""
-    told: dict[str, Any] = {}
+    writes: dict[str, Any] = {}
     program = [sys.executable, "-m", "tests.cluster.writers", str(cluster.kubeconfig), namespace, str(_WRITERS)]
     process = cluster.lab.popen_outside(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     try:
         assert process.stdout is not None
         assert process.stdout.readline() == b"writing\n"
-        yield told
+        yield writes
         output, _ = process.communicate(timeout=60)
-        told.update(json.loads(output))
+        writes.update(json.loads(output))
     finally:
         if process.poll() is None:
             process.kill()
@@ -55,11 +55,11 @@ def others(cluster: Cluster, leader: str) -> list[Host]:
     return [master for master in cluster.masters if master.name != leader]
 
 
-def assert_all_there(here: Space, told: dict[str, Any]) -> None:
+def assert_all_there(here: Space, writes: dict[str, Any]) -> None:
     """Every acknowledged write, at the revision that was told, and no write twice."""
     stored = {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in here.objects("ConfigMap")}
-    lost = {name: revision for name, revision in told["acknowledged"].items() if stored.get(name) != revision}
-    assert not lost, f"{len(lost)} of {len(told['acknowledged'])} acknowledged writes: {list(lost)[:5]}"
+    lost = {name: revision for name, revision in writes["acknowledged"].items() if stored.get(name) != revision}
+    assert not lost, f"{len(lost)} of {len(writes['acknowledged'])} acknowledged writes: {list(lost)[:5]}"
 
 
 def test_after_the_leaders_death_writes_go_on_and_nothing_acknowledged_is_lost(cluster: Cluster, here: Space) -> None:
@@ -68,7 +68,7 @@ def test_after_the_leaders_death_writes_go_on_and_nothing_acknowledged_is_lost(c
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
     with (
         watching(cluster.api, watched_at, here.path("ConfigMap")) as watcher,
-        writing(cluster, here.name) as told,
+        writing(cluster, here.name) as writes,
         traffic(cluster.workers[0], here.address("web")) as requests,
     ):
         cluster.kill(leader, "master")
@@ -77,10 +77,10 @@ def test_after_the_leaders_death_writes_go_on_and_nothing_acknowledged_is_lost(c
         until("the watch shows it", watcher.names, holds=lambda names: "after-the-leader" in names, seconds=60)
         assert not watcher.ended, "the watch was cut: its client would have to start anew"
     cluster.mend()
-    assert_all_there(here, told)
+    assert_all_there(here, writes)
     revisions = watcher.revisions()
     assert revisions == sorted(set(revisions)), "the watch went back or told something twice"
-    acknowledged = {name for name, at in told["acknowledged"].items() if int(at) <= revisions[-1]}
+    acknowledged = {name for name, at in writes["acknowledged"].items() if int(at) <= revisions[-1]}
     assert acknowledged <= set(watcher.names()), "the watch has a gap"
     assert requests.sent and not requests.failed
     assert pods == {each for worker in cluster.workers for each in containers.running(worker)}
@@ -120,7 +120,7 @@ def test_the_controllers_go_on_after_the_leaders_death(cluster: Cluster, here: S
 def test_a_leader_that_was_frozen_follows_and_has_what_was_written_meanwhile(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     process = cluster.processes[f"{leader}-master"]
-    with writing(cluster, here.name) as told:
+    with writing(cluster, here.name) as writes:
         process.send_signal(signal.SIGSTOP)
         until("another leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
         here.create_through(config_map("while-it-was-frozen"))
@@ -130,14 +130,14 @@ def test_a_leader_that_was_frozen_follows_and_has_what_was_written_meanwhile(clu
         path = here.path("ConfigMap", "while-it-was-frozen")
         until("the old leader has the write", lambda: thawed.get(path), holds=bool, seconds=60)
     assert cluster.leader() != leader
-    assert_all_there(here, told)
+    assert_all_there(here, writes)
 
 
 def test_a_leader_that_is_cut_off_refuses_writes_and_the_majority_goes_on(cluster: Cluster, here: Space) -> None:
     leader = cluster.leader()
     rest = others(cluster, leader)
     alone, majority = cluster.api.at(cluster.lab[leader].ip), cluster.api.at(rest[0].ip)
-    with writing(cluster, here.name) as told:
+    with writing(cluster, here.name) as writes:
         for other in rest:
             cluster.lab.cut(leader, other.name)
         elected = until("another leads", lambda: _leader_of(majority), holds=lambda name: name and name != leader)
@@ -151,7 +151,7 @@ def test_a_leader_that_is_cut_off_refuses_writes_and_the_majority_goes_on(cluste
         cluster.lab.heal()
         cluster.wait_masters()
         assert _leader_of(alone) == _leader_of(majority) == elected, "its return disturbs the one that leads"
-    assert_all_there(here, told)
+    assert_all_there(here, writes)
     assert "never" not in {obj["metadata"]["name"] for obj in here.objects("ConfigMap")}
 
 
@@ -172,14 +172,14 @@ def test_a_follower_that_is_cut_off_changes_nothing_for_the_others(cluster: Clus
 
 def test_after_killing_all_masters_under_load_every_acknowledged_write_is_there(cluster: Cluster, here: Space) -> None:
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
-    with writing(cluster, here.name) as told, traffic(cluster.workers[1], here.address("web")) as requests:
+    with writing(cluster, here.name) as writes, traffic(cluster.workers[1], here.address("web")) as requests:
         here.create_through(config_map("before-the-end"))
         for process in [cluster.processes.pop(f"{master.name}-master") for master in cluster.masters]:
             process.kill()
         until("nobody answers", lambda: _answers(cluster), holds=lambda anybody: not anybody)
         cluster.mend()
         here.create_through(config_map("after-the-end"))
-    assert_all_there(here, told)
+    assert_all_there(here, writes)
     answers = [
         {obj["metadata"]["name"]: obj["metadata"]["resourceVersion"] for obj in cluster.api.at(master.ip).items(path)}
         for master in cluster.masters

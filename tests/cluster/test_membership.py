@@ -38,7 +38,7 @@ def container_id(grown: Cluster) -> str:
     """Of the pod that runs all through."""
     space = Space(grown.api, "default")
     space.create(pod("p"))
-    return _container(space.pod_when("p", "runs", lambda found: found["status"].get("phase") == "Running"))
+    return _container(space.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running"))
 
 
 @pytest.fixture
@@ -47,8 +47,8 @@ def cluster(grown: Cluster, container_id: str) -> Iterator[Cluster]:
     healthy(grown)
     yield grown
     now = healthy(grown)
-    told = client(grown, "get", "pod/p", "-o", "json")
-    assert _container(json.loads(told.stdout)) == container_id
+    result = client(grown, "get", "pod/p", "-o", "json")
+    assert _container(json.loads(result.stdout)) == container_id
     applied = client(grown, "apply", "-f", "-", stdin=json.dumps(config_map("c", at=str(now["revision"]))))
     assert "configmap/c" in applied.stdout
 
@@ -68,7 +68,7 @@ def test_a_new_host_learns_and_then_votes_although_leaders_die_meanwhile(cluster
     cluster.start_master("m4")
     second = cluster.leader()
     cluster.kill(second, "master")
-    until("m4 votes", lambda: roles(cluster), holds=lambda found: found.get("m4") in ("voter", "leader"))
+    until("m4 votes", lambda: roles(cluster), holds=lambda by_master: by_master.get("m4") in ("voter", "leader"))
     assert "4 masters vote, which is no safer than 3" in client(cluster, "status").stderr
     cluster.start_master(second)
     healthy(cluster, voters={"m1", "m2", "m3", "m4"})
@@ -90,8 +90,10 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
     _stop(cluster, "m4")
     cluster.start_master("m4")
     alone = cluster.lab["m4"].ip
-    told = until("m4 hears that it is out", lambda: _status_at(cluster, alone), holds=lambda found: "any more" in found)
-    assert "warning" in told
+    warnings = until(
+        "m4 hears that it is out", lambda: _status_at(cluster, alone), holds=lambda warnings: "any more" in warnings
+    )
+    assert "warning" in warnings
     after = healthy(cluster)
     assert (after["term"], after["leader"]) == (settled["term"], settled["leader"]), "it disturbed nobody"
     _stop(cluster, "m4")
@@ -99,7 +101,7 @@ def test_masters_are_demoted_promoted_made_to_lead_and_removed(cluster: Cluster)
 
 def test_what_would_cost_the_quorum_is_refused_with_the_reason(cluster: Cluster) -> None:
     cluster.kill("m3", "master")
-    until("m3 is missed", lambda: client(cluster, "status").stderr, holds=lambda told: "master m3 " in told)
+    until("m3 is missed", lambda: client(cluster, "status").stderr, holds=lambda stderr: "master m3 " in stderr)
     other = "m1" if cluster.leader() == "m2" else "m2"
     refused = client(cluster, "master", "remove", other, check=False)
     assert refused.returncode == 4 and "no majority" in refused.stderr and "m3" in refused.stderr
@@ -128,7 +130,7 @@ def test_all_masters_change_their_addresses_one_after_another(cluster: Cluster) 
         until(
             f"all look for {name} at {new}",
             lambda: {each["name"]: each["address"] for each in listed(cluster)["masters"]},
-            holds=lambda found, name=name, new=new: found[name] == f"{new}:7443",  # type: ignore[misc]
+            holds=lambda addresses, name=name, new=new: addresses[name] == f"{new}:7443",  # type: ignore[misc]
         )
         healthy(cluster)
     # The kubeconfig and the worker's settings name no address that is left; both have learned.
@@ -152,7 +154,11 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
     assert alone["epoch"] == 1
     # One of the lost comes back with what it had: it is refused, and takes part with a fresh copy once it is added.
     cluster.start_master("m2")
-    until("m2 hears that it is out", lambda: _status_at(cluster, f"{PREFIX}.202"), holds=lambda told: "epoch" in told)
+    until(
+        "m2 hears that it is out",
+        lambda: _status_at(cluster, f"{PREFIX}.202"),
+        holds=lambda warnings: "epoch" in warnings,
+    )
     now = healthy(cluster, voters={"m1"})
     assert (now["term"], now["leader"]) == (alone["term"], "m1")
     client(cluster, "master", "add", "m2", f"{PREFIX}.202")
@@ -166,21 +172,21 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
 def healthy(cluster: Cluster, voters: set[str] | None = None) -> dict[str, Any]:
     """The list of the masters, once all voters (``voters``, if given) are there and up to date."""
 
-    def holds(found: dict[str, Any]) -> bool:
-        masters = [each for each in found["masters"] if each["role"] != "learner"]
+    def holds(listing: dict[str, Any]) -> bool:
+        masters = [each for each in listing["masters"] if each["role"] != "learner"]
         there = all(each["lastContactSeconds"] is not None and each["lastContactSeconds"] < 2 for each in masters)
         even = all(each["lagEntries"] == 0 for each in masters)
-        return bool(found["quorum"]) and there and even and (voters is None or {m["name"] for m in masters} == voters)
+        return bool(listing["quorum"]) and there and even and (voters is None or {m["name"] for m in masters} == voters)
 
     return until("all voters are there", lambda: listed(cluster), holds=holds, seconds=60)
 
 
 def listed(cluster: Cluster) -> dict[str, Any]:
-    told = client(cluster, "master", "list", "-o", "json", check=False)
-    if told.returncode:
-        raise Refused(told.returncode, told.stderr)
-    found: dict[str, Any] = json.loads(told.stdout)
-    return found
+    result = client(cluster, "master", "list", "-o", "json", check=False)
+    if result.returncode:
+        raise Refused(result.returncode, result.stderr)
+    listing: dict[str, Any] = json.loads(result.stdout)
+    return listing
 
 
 def roles(cluster: Cluster) -> dict[str, str]:
@@ -204,8 +210,8 @@ def _argv(cluster: Cluster, *words: str) -> list[str]:
 
 def _status_at(cluster: Cluster, ip: str) -> str:
     """What the master at this address alone says."""
-    found = cluster.api.at(ip).get("/orchestr8/v1/status")
-    return "".join(f"warning: {each}\n" for each in found["warnings"])
+    status = cluster.api.at(ip).get("/orchestr8/v1/status")
+    return "".join(f"warning: {each}\n" for each in status["warnings"])
 
 
 def _stop(cluster: Cluster, name: str) -> None:
@@ -219,5 +225,5 @@ def _succeeded(done: subprocess.CompletedProcess[str]) -> bool:
     return done.returncode == 0
 
 
-def _container(found: dict[str, Any]) -> str:
-    return str(found["status"]["containerStatuses"][0]["containerID"])
+def _container(pod: dict[str, Any]) -> str:
+    return str(pod["status"]["containerStatuses"][0]["containerID"])

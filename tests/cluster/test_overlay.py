@@ -40,7 +40,7 @@ def settings(cluster: Cluster) -> Iterator[None]:
     until(
         "all nodes say what they have without the program",
         lambda: [node["status"]["overlay"]["wireguard"] for node in cluster.api.items(NODES)],
-        holds=lambda found: set(found) == {kernel_has_wireguard(cluster)},
+        holds=lambda has_wireguard: set(has_wireguard) == {kernel_has_wireguard(cluster)},
     )
     cluster.api.request("DELETE", f"{SETTINGS}/cluster")
 
@@ -70,7 +70,7 @@ def condition_when(cluster: Cluster, kind: str, status: str, *nodes: str, second
     count = len(nodes or cluster.workers)
     return until(
         f"{kind} is {status} on {nodes or 'all nodes'}", look, seconds=seconds,
-        holds=lambda found: len(found) == count and all(each["status"] == status for each in found),
+        holds=lambda conditions: len(conditions) == count and all(each["status"] == status for each in conditions),
     )  # fmt: skip
 
 
@@ -116,7 +116,9 @@ def test_where_encryption_is_required_and_impossible_no_pod_starts_and_no_packet
     until(
         "the nodes keep new pods off",
         lambda: [node["spec"].get("taints", []) for node in cluster.api.items(NODES)],
-        holds=lambda found: all("node.kubernetes.io/network-unavailable" in str(taints) for taints in found),
+        holds=lambda node_taints: all(
+            "node.kubernetes.io/network-unavailable" in str(taints) for taints in node_taints
+        ),
     )
     assert "10.70." not in cluster.lab["w1"].run(["ip", "route", "show", "proto", "88"]).stdout
     here.create(pod("after", nodeName="w1"))

@@ -42,14 +42,14 @@ def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
 
 def last_end(pod: Object) -> Object:
     """How the container before the present one ended; {} if there was none."""
-    found: Object = pod["status"]["containerStatuses"][0].get("lastState", {}).get("terminated", {})
-    return found
+    terminated: Object = pod["status"]["containerStatuses"][0].get("lastState", {}).get("terminated", {})
+    return terminated
 
 
 def waiting_for(pod: Object) -> str:
     """The reason why its first container does not run; "" if it does."""
-    told = pod["status"].get("containerStatuses") or [{"state": {}}]
-    return str(told[0]["state"].get("waiting", {}).get("reason", ""))
+    statuses = pod["status"].get("containerStatuses") or [{"state": {}}]
+    return str(statuses[0]["state"].get("waiting", {}).get("reason", ""))
 
 
 # -- environment --------------------------------------------------------------------------------------------------
@@ -78,24 +78,24 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
         resources={"limits": {"memory": "32Mi"}},
     )
     here.create(pod("env", main, restartPolicy="Never"))
-    (told,) = printed(cluster, here, "env")
+    (line,) = printed(cluster, here, "env")
     status = here.get("Pod", "env")
     node, ip = status["spec"]["nodeName"], status["status"]["podIP"]
-    assert told == f"plain green hunter2 env env {node} {ip} 32 big plain-green-$(PLAIN) 10.96.0.1 unset"
+    assert line == f"plain green hunter2 env env {node} {ip} 32 big plain-green-$(PLAIN) 10.96.0.1 unset"
 
 
 def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: Cluster, here: Space) -> None:
-    def told() -> dict[str, str]:
+    def files_with_secret() -> dict[str, str]:
         """Where the Secret's value is in the clear, or as the API writes it."""
         state = "/var/lib/orchestr8/master/raft", "/var/lib/orchestr8/worker/assignments"
         search = ["grep", "-rlE", "hunter2|aHVudGVyMg", *state]
         return {host.name: host.run(search, check=False).stdout for host in (*cluster.masters, *cluster.workers)}
 
-    assert not any(told().values())
+    assert not any(files_with_secret().values())
     assert "State on disk: encrypted, key 1" in cluster.cli("status")
     assert "under key 2 alone" in cluster.cli("secrets", "rotate-key")
     assert "State on disk: encrypted, key 2" in cluster.cli("status")
-    assert not any(told().values())
+    assert not any(files_with_secret().values())
     worker = cluster.workers[0]
     until(
         "the worker has a new key too",
@@ -142,9 +142,9 @@ echo no 2>/dev/null >/host || echo read-only
 echo no 2>/dev/null >/map/colour || echo read-only
 """
     here.create(pod("volumes", container(script, volumeMounts=mounts), volumes=volumes, restartPolicy="Never"))
-    told = printed(cluster, here, "volumes")
+    lines = printed(cluster, here, "volumes")
     node = here.get("Pod", "volumes")["spec"]["nodeName"]
-    assert told == ["green", "big", "hunter2", "400", "kept", "1", "1", node, "read-only", "read-only"]
+    assert lines == ["green", "big", "hunter2", "400", "kept", "1", "1", node, "read-only", "read-only"]
 
 
 @pytest.mark.conformance("Kubelet, log output, default")
@@ -184,7 +184,7 @@ def test_an_image_is_pulled_once(cluster: Cluster, here: Space) -> None:
     for name in ("brings-it", "has-it"):
         here.create(pod(name, container(), nodeName="w1"))
         here.pod_when(name, "is live", is_live)
-        until("its events tell", lambda name=name: here.events(name), holds=lambda told: "Started" in told)  # type: ignore[misc]
+        until("its events tell", lambda name=name: here.events(name), holds=lambda events: "Started" in events)  # type: ignore[misc]
     assert "Pulling" not in here.events("has-it")
 
 
@@ -193,7 +193,11 @@ def test_the_absence_of_an_image_is_told(cluster: Cluster, here: Space) -> None:
     here.create(pod("never", container() | {"image": f"{REGISTRY}/nothing:2", "imagePullPolicy": "Never"}))
     here.pod_when("absent", "cannot be pulled", lambda p: waiting_for(p) in ("ErrImagePull", "ImagePullBackOff"))
     here.pod_when("never", "is not pulled", lambda p: waiting_for(p) == "ErrImageNeverPull")
-    until("its events tell", lambda: here.events("absent"), holds=lambda told: {"Pulling", "Failed", "BackOff"} <= told)
+    until(
+        "its events tell",
+        lambda: here.events("absent"),
+        holds=lambda events: {"Pulling", "Failed", "BackOff"} <= events,
+    )
     events = [event for event in here.objects("Event") if event["involvedObject"]["name"] == "absent"]
     assert any(f"{REGISTRY}/nothing:1" in event["message"] for event in events)
     here.delete("Pod", "absent")

@@ -32,14 +32,14 @@ def ended(pod: Object) -> bool:
 
 def status_of(pod: Object, name: str = "main") -> dict[str, Any]:
     """Of the container of this name; before the node has said anything of it, as if it had never run."""
-    told: list[dict[str, Any]] = pod["status"].get("containerStatuses", [])
-    return next((each for each in told if each["name"] == name), {"restartCount": 0, "state": {}})
+    statuses: list[dict[str, Any]] = pod["status"].get("containerStatuses", [])
+    return next((each for each in statuses if each["name"] == name), {"restartCount": 0, "state": {}})
 
 
 def last_end(pod: Object) -> dict[str, Any]:
     """How the container before the present one ended; {} if there was none."""
-    found: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
-    return found
+    terminated: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
+    return terminated
 
 
 # -- ends -------------------------------------------------------------------------------------------------------
@@ -115,9 +115,7 @@ def test_a_pod_gets_another_image_while_it_runs(cluster: Cluster, here: Space) -
     here.create(pod("renewed", web_container()))
     before = here.pod_when("renewed", "is ready", is_ready)
     cluster.kubectl("set", "image", "-n", here.name, "pod/renewed", f"web={WEB2}")
-    now = here.pod_when(
-        "renewed", "runs it", lambda found: is_ready(found) and status_of(found, "web")["restartCount"] == 1
-    )
+    now = here.pod_when("renewed", "runs it", lambda pod: is_ready(pod) and status_of(pod, "web")["restartCount"] == 1)
     assert now["metadata"]["uid"] == before["metadata"]["uid"]
     page = ("exec", "-n", here.name, "renewed", "--", "wget", "-q", "-O", "-", "http://127.0.0.1:8080/")
     assert cluster.kubectl(*page) == "web:2\n"
@@ -236,7 +234,7 @@ def test_a_container_whose_post_start_hook_fails_is_ended(cluster: Cluster, here
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "exit 9"]}}}
     here.create(pod("hookless", container(lifecycle=hook)))
     here.pod_when("hookless", "is restarted", lambda p: status_of(p)["restartCount"] >= 1)
-    until("the event tells", lambda: here.events("hookless"), holds=lambda told: "FailedPostStartHook" in told)
+    until("the event tells", lambda: here.events("hookless"), holds=lambda events: "FailedPostStartHook" in events)
     here.delete("Pod", "hookless")
 
 

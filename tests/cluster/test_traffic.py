@@ -35,7 +35,7 @@ def web(cluster: Cluster, here: Space) -> Space:
         until(
             f"all pods answer on {worker.name}",
             lambda worker=worker: answering(worker, here.address("web")),  # type: ignore[misc]
-            holds=lambda found: found == names,
+            holds=lambda answered_by: answered_by == names,
         )
     return here
 
@@ -63,12 +63,12 @@ def test_a_rolling_update_fails_no_request_of_a_pod(cluster: Cluster, web: Space
     cluster.kubectl("rollout", "restart", "-n", web.name, "deployment/web")
     cluster.cli("rollout", "status", "-n", web.name, "deployment/web")
     new = {each["metadata"]["name"] for each in web.live_pods("web", 3)}
-    told = until(
+    log = until(
         "the new pods have answered",
         lambda: cluster.kubectl("logs", "-n", web.name, "client"),
         holds=lambda text: all(name in text for name in new),
     )
-    assert "FAILED" not in told, f"{told.count('FAILED')} of {len(told.splitlines())} requests"
+    assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
     web.delete("Pod", "client")
 
 
@@ -132,7 +132,7 @@ def test_a_node_port_is_reached_from_outside_on_every_worker(cluster: Cluster, w
         until(
             f"all pods answer on port {port} of {worker.name}",
             lambda worker=worker: answered(worker.ip),  # type: ignore[misc]
-            holds=lambda found: found == names,
+            holds=lambda answered_by: answered_by == names,
         )
     web.delete("Service", "outside")
 
@@ -154,7 +154,7 @@ def test_one_service_has_the_same_port_for_udp_and_tcp(cluster: Cluster, here: S
             until(
                 f"{protocol} is answered on {worker.name}",
                 lambda worker=worker, protocol=protocol: worker.run(asking(address, 53, protocol)).stdout,  # type: ignore[misc]
-                holds=lambda told: told.startswith("the-pod "),
+                holds=lambda answer: answer.startswith("the-pod "),
             )
     here.delete("Pod", "both")
 
@@ -165,7 +165,7 @@ def test_a_pod_reaches_itself_through_its_service(cluster: Cluster, here: Space)
     name = only["metadata"]["name"]
     command = ("exec", "-n", here.name, name, "--", "timeout", "2", "wget", "-q", "-O", "-")
     url = f"http://{here.address('self')}/cgi-bin/who"
-    until("it answers itself", lambda: cluster.kubectl(*command, url, check=False), holds=lambda told: name in told)
+    until("it answers itself", lambda: cluster.kubectl(*command, url, check=False), holds=lambda answer: name in answer)
 
 
 def test_a_killed_process_runs_again_and_only_that_pod_restarts(cluster: Cluster, web: Space) -> None:

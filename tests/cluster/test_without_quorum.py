@@ -38,8 +38,8 @@ class Survivor:
     def run(self, program: str, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         """As ``ask``; fails the test when the exit code is not ``code``."""
         done = self.ask(program, *words)
-        told = f"{' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-        assert done.returncode == code, told
+        transcript = f"{' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
+        assert done.returncode == code, transcript
         return done
 
 
@@ -48,7 +48,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
     """A pod that has said something runs all through."""
     with space(shared_cluster.api, "no-quorum") as made:
         made.create(pod("p", container("echo said before; exec sleep 1000")))
-        made.pod_when("p", "runs", lambda found: found["status"].get("phase") == "Running")
+        made.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running")
         yield made
 
 
@@ -66,9 +66,9 @@ def survivor(cluster: Cluster, here: Space) -> Survivor:
 
 
 def test_status_and_stale_reads_answer_with_their_age(survivor: Survivor) -> None:
-    told = survivor.run(ORCHESTR8, "status")
-    assert re.match(rf"Cluster without a quorum: as {survivor.name} knows it, last heard of the others", told.stdout)
-    assert "warning: no quorum" in told.stderr and "orchestr8 master recover" in told.stderr
+    result = survivor.run(ORCHESTR8, "status")
+    assert re.match(rf"Cluster without a quorum: as {survivor.name} knows it, last heard of the others", result.stdout)
+    assert "warning: no quorum" in result.stderr and "orchestr8 master recover" in result.stderr
     status = json.loads(survivor.run(ORCHESTR8, "status", "-o", "json").stdout)
     assert status["ageSeconds"] is not None and not status["quorum"]
     survivor.run(ORCHESTR8, "status", "--check", code=6)

@@ -34,8 +34,8 @@ def node(cluster: Cluster, name: str) -> dict[str, Any]:
 
 
 def condition(thing: dict[str, Any], kind: str) -> dict[str, Any]:
-    found: dict[str, Any] = next(each for each in thing["status"]["conditions"] if each["type"] == kind)
-    return found
+    matching: dict[str, Any] = next(each for each in thing["status"]["conditions"] if each["type"] == kind)
+    return matching
 
 
 def restarts(thing: dict[str, Any]) -> int:
@@ -111,7 +111,7 @@ def test_a_worker_without_processor_time_keeps_its_pods(cluster: Cluster, here: 
     worker.send_signal(signal.SIGSTOP)
     try:
         until("it is not ready", lambda: node(cluster, starved.name), holds=lambda n: not is_ready(n))
-        until("the early one is gone", lambda: here.objects("Pod"), holds=lambda found: len(found) == len(pods))
+        until("the early one is gone", lambda: here.objects("Pod"), holds=lambda remaining: len(remaining) == len(pods))
         assert {each["metadata"]["uid"] for each in here.pods("web")} == pods
     finally:
         worker.send_signal(signal.SIGCONT)

@@ -126,7 +126,7 @@ def test_the_pods_of_a_worker_without_power_are_replaced_on_the_other(cluster: C
         until(
             "nothing of the old pods is left there",
             lambda: lost.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout,
-            holds=lambda told: not any(uid in told for uid in gone),
+            holds=lambda labels: not any(uid in labels for uid in gone),
         )
         cluster.kubectl("scale", "-n", here.name, "deployment/web", "--replicas=5")
         assert on(lost, here.live_pods("web", 5)), "it gets new pods"
@@ -196,7 +196,9 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
     victim = next(each for each in pods if on(stays, [each]))
     old = containers.only(stays, victim)
     containers.kill(stays, old)
-    until("it runs again", lambda: containers.running(stays, victim), holds=lambda found: found and old not in found)
+    until(
+        "it runs again", lambda: containers.running(stays, victim), holds=lambda running: running and old not in running
+    )
     reboots.power_off()
     reboots.boot()
     cluster.start_worker(reboots.name)
@@ -204,7 +206,7 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
     until(
         "the pods of the worker that was off run again",
         lambda: {each.pod_uid for each in containers.running(reboots)},
-        holds=lambda found: wanted <= found,
+        holds=lambda uids: wanted <= uids,
         seconds=60,
     )
     for worker in cluster.workers:

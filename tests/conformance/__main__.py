@@ -45,7 +45,7 @@ def main(paths: list[str]) -> int:
     code = pytest.main(["-q", "-p", "no:cacheprovider", "-m", "conformance", *chosen], plugins=[ends]) if chosen else 0
     before = outcomes_on(PAGE.read_text()) if PAGE.exists() else {}
     PAGE.parent.mkdir(exist_ok=True)
-    PAGE.write_text(text(before | {key: worst(found) for key, found in ends.found.items()}))
+    PAGE.write_text(text(before | {key: worst(outcomes) for key, outcomes in ends.found.items()}))
     print(f"wrote {PAGE.relative_to(ROOT)}")
     return int(code)
 

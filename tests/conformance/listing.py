@@ -24,28 +24,28 @@ class Behaviour:
 
 def behaviours() -> list[Behaviour]:
     """All of them, in the order of the list."""
-    found = []
+    parsed = []
     area = ""
     for line in LIST.read_text().splitlines():
         if line.startswith("## "):
             area = line.removeprefix("## ")
         elif line and not line.startswith("#"):
             release, name, *why = line.split(" | ")
-            found.append(Behaviour(area, release, name, *(why or [""])))
-    return found
+            parsed.append(Behaviour(area, release, name, *(why or [""])))
+    return parsed
 
 
 def proofs() -> dict[str, list[str]]:
     """For each behaviour that tests name these tests, as "PATH::NAME". Read from the source: a mark
     (``pytest.mark.conformance``, or ``conformance`` for short) stands among the decorators of its test, also where it
     is for some of the test's parameters only."""
-    found: dict[str, list[str]] = {}
+    tests_by_behaviour: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         text = path.read_text()
         if "mark.conformance" in text:
             for test, name in _marks(ast.parse(text)):
-                found.setdefault(name, []).append(f"{path.relative_to(ROOT)}::{test}")
-    return found
+                tests_by_behaviour.setdefault(name, []).append(f"{path.relative_to(ROOT)}::{test}")
+    return tests_by_behaviour
 
 
 def _marks(module: ast.Module) -> Iterator[tuple[str, str]]:

@@ -189,8 +189,8 @@ def ask(host: Host, address: str) -> str:
 def pulls(api: Api) -> list[str]:
     """What the nodes say about the image they fetched from the registry."""
     events = api.items("/api/v1/namespaces/default/events")
-    found = {(event["source"].get("host", ""), event["message"]) for event in events if event["reason"] == "Pulled"}
-    return [f"{node}: {message}" for node, message in sorted(found) if message.startswith("Successfully pulled")]
+    pulled = {(event["source"].get("host", ""), event["message"]) for event in events if event["reason"] == "Pulled"}
+    return [f"{node}: {message}" for node, message in sorted(pulled) if message.startswith("Successfully pulled")]
 
 
 def names(pods: list[dict[str, Any]]) -> set[str]:
@@ -200,7 +200,7 @@ def names(pods: list[dict[str, Any]]) -> set[str]:
 def container_pid(host: Host, pod_uid: str) -> int:
     """The pid, in the host, of the pod's only container."""
     listed = host.run(["podman", "ps", "--format", "json", "--filter", f"label=io.orchestr8.pod.uid={pod_uid}"]).stdout
-    return next(int(found["Pid"]) for found in json.loads(listed) if not found.get("IsInfra"))
+    return next(int(container["Pid"]) for container in json.loads(listed) if not container.get("IsInfra"))
 
 
 def state_of(pod: dict[str, Any]) -> dict[str, Any]:

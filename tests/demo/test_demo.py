@@ -21,12 +21,12 @@ def demo(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_the_demo_tells_its_whole_story_stays_up_for_kubectl_and_leaves_nothing_when_taken_down() -> None:
     assert record.kept("demo") == [], "a demo was left up: `make demo-down` takes it down"
     try:
-        told = demo("up", "--keep")
-        assert told.returncode == 0, told.stdout + told.stderr
-        steps = re.findall(r"^ *(\d+)\. .+\n    done in \d+\.\d\d s$", told.stdout, re.MULTILINE)
+        result = demo("up", "--keep")
+        assert result.returncode == 0, result.stdout + result.stderr
+        steps = re.findall(r"^ *(\d+)\. .+\n    done in \d+\.\d\d s$", result.stdout, re.MULTILINE)
         assert steps == [str(number) for number in range(1, 10)]
-        assert "; 0 failed" in told.stdout
-        kubeconfig, kubectl = re.findall(r"KUBECONFIG=(\S+/kubeconfig)\n *(\S+/kubectl) get pods", told.stdout)[0]
+        assert "; 0 failed" in result.stdout
+        kubeconfig, kubectl = re.findall(r"KUBECONFIG=(\S+/kubeconfig)\n *(\S+/kubectl) get pods", result.stdout)[0]
         pods = subprocess.run(
             [kubectl, "get", "pods", "--no-headers"],
             env={**os.environ, "KUBECONFIG": kubeconfig},

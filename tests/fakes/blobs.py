@@ -23,11 +23,11 @@ class FakeBlobs:
         return Blob(digest=digest, here_bytes=len(held), complete=digest in self.wholes)
 
     async def append(self, digest: str, offset: int, data: bytes, size_bytes: int) -> Blob:
-        found = await self.look(digest)
-        if found.complete:
-            return found
-        if offset != found.here_bytes:
-            raise Conflict(f"{digest}: {found.here_bytes} bytes are here")
+        blob = await self.look(digest)
+        if blob.complete:
+            return blob
+        if offset != blob.here_bytes:
+            raise Conflict(f"{digest}: {blob.here_bytes} bytes are here")
         held = self.parts[digest] = self.parts.get(digest, b"") + data
         if len(held) >= size_bytes:
             del self.parts[digest]

@@ -78,8 +78,8 @@ class FakeImages:
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._verb("tag_image")
-        found = self.here[reference]
-        self.here[f"{name}:{tag}"] = msgspec.structs.replace(found, names=(*found.names, f"{name}:{tag}"))
+        image = self.here[reference]
+        self.here[f"{name}:{tag}"] = msgspec.structs.replace(image, names=(*image.names, f"{name}:{tag}"))
 
     async def remove(self, reference: str) -> bool:
         await self._verb("remove_image")

@@ -62,8 +62,8 @@ class Process:
     def terminate(self) -> None:
         if self._trap is None or self._trap == "":
             return
-        found = re.match(r"exit (\d+)", self._trap)
-        self.kill(int(found[1]) if found else EXIT_CODE_SIGTERM)
+        match = re.match(r"exit (\d+)", self._trap)
+        self.kill(int(match[1]) if match else EXIT_CODE_SIGTERM)
 
     def feed(self, data: bytes) -> None:
         self._input += data
@@ -72,10 +72,10 @@ class Process:
         self._input_ended.set()
 
     async def _script(self, text: str) -> None:
-        if found := _LOOP.search(text):
-            await self._script(text[: found.start()])
+        if match := _LOOP.search(text):
+            await self._script(text[: match.start()])
             while True:
-                await self._script(found[1])
+                await self._script(match[1])
                 await trio.sleep(0.1)  # a loop without a pause would stop the virtual clock
         for part in re.split(r"[;\n]", text):
             if part.strip():
@@ -86,7 +86,7 @@ class Process:
         match name:
             case "echo":
                 channel = "stderr" if rest.endswith(">&2") else "stdout"
-                text = re.sub(r"\$(\w+)", lambda found: self._env.get(found[1], ""), rest.removesuffix(">&2").strip())
+                text = re.sub(r"\$(\w+)", lambda match: self._env.get(match[1], ""), rest.removesuffix(">&2").strip())
                 self._write(channel, text.encode() + b"\n")
             case "cat":
                 await self._input_ended.wait()
@@ -100,7 +100,7 @@ class Process:
             case "false":
                 raise Exit(1)
             case "trap":
-                found = _TRAP.match(text)
-                self._trap = found[1] if found else None
+                trap_match = _TRAP.match(text)
+                self._trap = trap_match[1] if trap_match else None
             case _:
                 await trio.sleep(math.inf)

@@ -102,5 +102,5 @@ def _sources(release: str) -> list[str]:
     """Where this machine gets Debian's packages from, for another release."""
     form = "deb $(REPO_URI) $(CODENAME) $(COMPONENT)"
     words = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]
-    found = subprocess.run(words, check=True, capture_output=True, text=True).stdout
-    return sorted({line.replace(f" {own_release()}", f" {release}") for line in found.splitlines()})
+    output = subprocess.run(words, check=True, capture_output=True, text=True).stdout
+    return sorted({line.replace(f" {own_release()}", f" {release}") for line in output.splitlines()})

@@ -13,8 +13,8 @@ def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
     """The lines of each block of commands below the heading of the page, in order."""
     text = (ROOT / page).read_text()
     (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)^## ", text, re.MULTILINE | re.DOTALL)
-    found = re.findall(r"^ *```\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
-    return [textwrap.dedent(block).splitlines() for block in found]
+    code_blocks = re.findall(r"^ *```\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
+    return [textwrap.dedent(block).splitlines() for block in code_blocks]
 
 
 def install() -> list[str]:

@@ -110,9 +110,9 @@ def a_worker_goes_for_good_and_its_name_is_free(hosts: dict[str, Machine], befor
 
 def members(hosts: dict[str, Machine]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The masters that are connected and the nodes that are ready, as m1 sees them."""
-    told = json.loads(hosts["m1"].type("orchestr8 status -o json"))
-    masters = (each["name"] for each in told["masters"] if each["connected"])
-    return tuple(masters), tuple(sorted(each["name"] for each in told["nodes"] if each["ready"]))
+    status = json.loads(hosts["m1"].type("orchestr8 status -o json"))
+    masters = (each["name"] for each in status["masters"] if each["connected"])
+    return tuple(masters), tuple(sorted(each["name"] for each in status["nodes"] if each["ready"]))
 
 
 def traces(host: Machine) -> set[str]:
@@ -129,5 +129,5 @@ def traces(host: Machine) -> set[str]:
 def pasted(line: str, printed: str) -> str:
     """The line of the README as it was really printed, with its token."""
     pattern = re.escape(line).replace(re.escape("o8...."), r"o8\.\S+")
-    (found,) = re.findall(f"^ *({pattern})$", printed, re.MULTILINE)
-    return str(found)
+    (matched,) = re.findall(f"^ *({pattern})$", printed, re.MULTILINE)
+    return str(matched)

@@ -109,14 +109,14 @@ def _join(machine: Machine, name: str, line: str) -> None:
 
 
 def _status(machine: Machine) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(machine.text("orchestr8", "status", "-o", "json"))
-    return found
+    status: dict[str, Any] = json.loads(machine.text("orchestr8", "status", "-o", "json"))
+    return status
 
 
 def test_the_units_make_backups_and_a_restore_goes_through_them(masters: Machine) -> None:
     def having() -> set[str]:
-        told = json.loads(masters.text("orchestr8", "backup", "list", "-o", "json"))
-        return {each["master"] for each in told["masters"] if each.get("entries")}
+        backups = json.loads(masters.text("orchestr8", "backup", "list", "-o", "json"))
+        return {each["master"] for each in backups["masters"] if each.get("entries")}
 
     masters.wait_for("each master has a backup", lambda: having() == set(MASTERS))
     masters.run("orchestr8", "backup", "create")
@@ -125,8 +125,8 @@ def test_the_units_make_backups_and_a_restore_goes_through_them(masters: Machine
     names = masters.text("orchestr8", "get", "configmaps", "-o", "name")
     assert "before" in names and "too-late" not in names
     for name in MASTERS:
-        found = masters.text(
+        paths = masters.text(
             "find", f"/var/lib/orchestr8/{name}/backups", f"/var/lib/orchestr8/{name}/pki/recovery.key"
         )
-        assert ".o8b" in found and "recovery.key" in found
+        assert ".o8b" in paths and "recovery.key" in paths
         assert masters.text("find", f"/var/lib/orchestr8/{name}/backups", "-perm", "/077") == ""

@@ -51,11 +51,11 @@ def test_the_units_are_as_hardened_as_their_page_says() -> None:
     page = (UNITS.parent / "docs" / "reference" / "ports-and-files.md").read_text()
     row = re.search(r"^\| exposure .*\| ([\d.]+) \| ([\d.]+) \|$", page, re.MULTILINE)
     assert row is not None
-    for unit, told in zip(("master", "worker"), row.groups(), strict=True):
+    for unit, documented in zip(("master", "worker"), row.groups(), strict=True):
         command = ["systemd-analyze", "security", "--offline=true", str(UNITS / f"orchestr8-{unit}.service")]
         last = subprocess.run(command, check=False, capture_output=True, text=True).stdout.strip().splitlines()[-1]
         exposure = float(last.split(": ")[1].split()[0])
-        assert exposure == pytest.approx(float(told), abs=0.15), "versions of systemd differ by a tenth"
+        assert exposure == pytest.approx(float(documented), abs=0.15), "versions of systemd differ by a tenth"
 
 
 def test_what_the_worker_mounts_is_seen_by_podman() -> None:
@@ -193,10 +193,10 @@ def test_the_sockets_of_names_are_kept_while_the_worker_is_started_again(worker:
     """Questions that pods ask in the meantime wait in them."""
 
     def sockets() -> list[str]:
-        told = worker.text(
+        output = worker.text(
             "ss", "--no-header", "--listening", "--udp", "--tcp", "--extended", "--numeric", "src", NAMES
         )
-        return sorted(re.findall(r"ino:\d+", told))
+        return sorted(re.findall(r"ino:\d+", output))
 
     before, pid = sockets(), worker.main_pid("orchestr8-worker")
     assert len(before) == 2

@@ -24,8 +24,8 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("wheel")
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "wheel", "-q", "--no-deps"]
     subprocess.run([*command, "--no-build-isolation", "-w", str(folder), str(ROOT)], check=True, timeout=300)
-    (found,) = folder.glob("orchestr8-*.whl")
-    return found
+    (path,) = folder.glob("orchestr8-*.whl")
+    return path
 
 
 def test_the_wheel_has_the_command_and_no_tests(wheel: Path) -> None:

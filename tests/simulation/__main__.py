@@ -53,9 +53,9 @@ def many(level: str, seeds: range, processes: int) -> int:
     """
     began = said = time.monotonic()
     total = parallel.Found()
-    for found in parallel.run_many(level, seeds, processes):
-        total.add(found)
-        for seed, what in found.failed.items():
+    for findings in parallel.run_many(level, seeds, processes):
+        total.add(findings)
+        for seed, what in findings.failed.items():
             print(f"\n{what}\n{level} {seed} failed: .venv/bin/python -m tests.simulation {level} {seed} --story")
         now = time.monotonic()
         if now - said > 10:

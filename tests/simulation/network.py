@@ -114,10 +114,10 @@ class SimNetwork:
     # -- for hosts ---------------------------------------------------------------------------------------------
     async def dial(self, caller: SimHost, address: str) -> tuple[trio.abc.Stream, RpcPeer]:
         await trio.sleep(self.delay())
-        found = self._listeners.get(address)
-        if found is None:
+        listener = self._listeners.get(address)
+        if listener is None:
             raise Unavailable(f"cannot reach {address}: connection refused")
-        host, handler, nursery = found
+        host, handler, nursery = listener
         if not (self.passes(caller.name, host.name) and self.passes(host.name, caller.name)):
             await trio.sleep(self.dial_seconds)
             raise Unavailable(f"no answer from {address}")

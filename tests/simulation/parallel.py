@@ -53,16 +53,16 @@ def run_share(level: str, seeds: range) -> Found:
 
     Every kind of exception counts as a failure, because no simulated life may raise any.
     """
-    found = Found(seeds=len(seeds))
+    findings = Found(seeds=len(seeds))
     for seed in seeds:
         try:
             life = LEVELS[level](seed)
         except Exception as error:  # noqa: BLE001 - reported with its seed
-            found.failed[seed] = _describe(error)
+            findings.failed[seed] = _describe(error)
         else:
-            found.figures.update(life.figures())
-            found.trace ^= zlib.crc32(f"{seed} {life.trace:08x}".encode())
-    return found
+            findings.figures.update(life.figures())
+            findings.trace ^= zlib.crc32(f"{seed} {life.trace:08x}".encode())
+    return findings
 
 
 def run_many(level: str, seeds: range, processes: int) -> Iterator[Found]:

@@ -54,9 +54,9 @@ def _in_order_of_coming() -> Callable[[object], int]:
     count = itertools.count()
 
     def number(thing: object) -> int:
-        found = numbers.get(thing)
-        if found is None:
-            found = numbers[thing] = next(count)
-        return found
+        assigned = numbers.get(thing)
+        if assigned is None:
+            assigned = numbers[thing] = next(count)
+        return assigned
 
     return number

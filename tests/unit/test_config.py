@@ -122,9 +122,9 @@ def test_the_watchdog_of_another_process_is_not_ours() -> None:
 
 
 def test_sockets_that_systemd_kept_are_known_by_name() -> None:
-    told = {"LISTEN_PID": str(os.getpid()), "LISTEN_FDS": "2", "LISTEN_FDNAMES": "dns-udp:dns-tcp"}
-    assert systemd_environment(told).sockets == {"dns-udp": 3, "dns-tcp": 4}
-    assert systemd_environment({**told, "LISTEN_PID": "1"}).sockets == {}
+    environment = {"LISTEN_PID": str(os.getpid()), "LISTEN_FDS": "2", "LISTEN_FDNAMES": "dns-udp:dns-tcp"}
+    assert systemd_environment(environment).sockets == {"dns-udp": 3, "dns-tcp": 4}
+    assert systemd_environment({**environment, "LISTEN_PID": "1"}).sockets == {}
     assert systemd_environment({}).sockets == {}
 
 

@@ -60,14 +60,14 @@ def test_every_verb_is_on_the_page_about_the_command_line() -> None:
 )
 def test_every_setting_is_on_the_page_with_its_default(heading: str, settings: MasterSettings | WorkerSettings) -> None:
     table = SETTINGS.partition(f"| {heading} | default | |")[2].partition("\n\n")[0]
-    told = dict(ROW.findall(table))
+    documented = dict(ROW.findall(table))
     expected = {
         f"{section}.{key}": str(value) if value else ""
         for section, values in msgspec.to_builtins(settings).items()
         if section not in ("members", "log")
         for key, value in values.items()
     }
-    assert {key: value for key, value in told.items() if not key.startswith("log.")} == expected
+    assert {key: value for key, value in documented.items() if not key.startswith("log.")} == expected
     assert "log.level" in table
 
 

@@ -67,14 +67,14 @@ async def test_a_hangup_reads_the_settings_again_and_systemd_hears_from_when_to_
     systemd: tuple[str, trio.socket.SocketType],
 ) -> None:
     path, receiver = systemd
-    told: list[dict[str, str]] = []
+    notifications: list[dict[str, str]] = []
     read: list[str] = []
 
     async def role(lifetime: Lifetime) -> None:
         lifetime.ready("serving")
         os.kill(os.getpid(), signal.SIGHUP)
         for _ in range(3):
-            told.append(dict(line.split("=", 1) for line in (await receiver.recv(4096)).decode().splitlines()))
+            notifications.append(dict(line.split("=", 1) for line in (await receiver.recv(4096)).decode().splitlines()))
 
     before = time.monotonic_ns() // 1000
     await run_role(
@@ -84,8 +84,12 @@ async def test_a_hangup_reads_the_settings_again_and_systemd_hears_from_when_to_
         reload=lambda: read.append("settings"),
     )
     assert read == ["settings"]
-    assert [set(fields) for fields in told] == [{"READY", "STATUS"}, {"RELOADING", "MONOTONIC_USEC"}, {"READY"}]
-    assert before <= int(told[1]["MONOTONIC_USEC"]) <= time.monotonic_ns() // 1000
+    assert [set(fields) for fields in notifications] == [
+        {"READY", "STATUS"},
+        {"RELOADING", "MONOTONIC_USEC"},
+        {"READY"},
+    ]
+    assert before <= int(notifications[1]["MONOTONIC_USEC"]) <= time.monotonic_ns() // 1000
 
 
 async def test_a_hangup_before_readiness_does_not_claim_it(systemd: tuple[str, trio.socket.SocketType]) -> None:

@@ -44,8 +44,8 @@ def with_addresses(run: Run, repetitions: int) -> list[str]:
     left: list[str] = []
 
     def measure() -> list[Figure]:
-        figures, found = services.moves(repetitions)
-        left.extend(found)
+        figures, leftovers = services.moves(repetitions)
+        left.extend(leftovers)
         return figures
 
     run.part("moves", measure)

@@ -30,24 +30,24 @@ def measure(repetitions: int) -> list[Figure]:
         pid = int(next(line for line in status.splitlines() if line.startswith("NSpid:")).split()[-1])
         network.attach("uid-client", pid, [_POD_IP])
         servers = [_start(host, "serve"), _start(host, "echo")]
-        told = [_ask(client) for _ in range(repetitions)]
+        runs = [_ask(client) for _ in range(repetitions)]
         for process in (client, *servers):
             process.kill()
             process.wait(timeout=5)
         network.end()
     return [
-        _figure("name answered, made anew, median", "ms", told, "made_p50", "echo_p50"),
-        _figure("name answered, made anew, 99 of 100", "ms", told, "made_p99", "echo_p99"),
-        _figure("name answered, asked before, median", "ms", told, "ready_p50", "echo_p50"),
-        _figure("name answered, asked before, 99 of 100", "ms", told, "ready_p99", "echo_p99"),
-        _figure("names answered, 16 at a time, asked before", "1/s", told, "ready_rate", "echo_rate"),
-        _figure("names answered, 16 at a time, made anew", "1/s", told, "made_rate", "echo_rate"),
+        _figure("name answered, made anew, median", "ms", runs, "made_p50", "echo_p50"),
+        _figure("name answered, made anew, 99 of 100", "ms", runs, "made_p99", "echo_p99"),
+        _figure("name answered, asked before, median", "ms", runs, "ready_p50", "echo_p50"),
+        _figure("name answered, asked before, 99 of 100", "ms", runs, "ready_p99", "echo_p99"),
+        _figure("names answered, 16 at a time, asked before", "1/s", runs, "ready_rate", "echo_rate"),
+        _figure("names answered, 16 at a time, made anew", "1/s", runs, "made_rate", "echo_rate"),
     ]
 
 
-def _figure(name: str, unit: str, told: list[dict[str, float]], key: str, beside: str) -> Figure:
-    echo = Series("the datagram sent back as it is", [each[beside] for each in told])
-    return Figure(name, unit, [each[key] for each in told], beside=[echo])
+def _figure(name: str, unit: str, runs: list[dict[str, float]], key: str, beside: str) -> Figure:
+    echo = Series("the datagram sent back as it is", [each[beside] for each in runs])
+    return Figure(name, unit, [each[key] for each in runs], beside=[echo])
 
 
 def _start(host: Host, role: str, *before: str) -> HostProcess:

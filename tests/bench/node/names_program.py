@@ -94,7 +94,7 @@ def client(count: int) -> None:
         again = [wire for wire in _questions(count // 10, "again") for _ in range(10)]
         one_by_one(again[::10], PORT)
         made, ready, bare = one_by_one(fresh[0], PORT), one_by_one(again, PORT), one_by_one(again, ECHO_PORT)
-        told = {
+        figures = {
             **_quantiles("made", made),
             **_quantiles("ready", ready),
             **_quantiles("echo", bare),
@@ -102,18 +102,18 @@ def client(count: int) -> None:
             "ready_rate": rate(again * 5, PORT),
             "echo_rate": rate(again * 5, ECHO_PORT),
         }
-        print(json.dumps(told), flush=True)
+        print(json.dumps(figures), flush=True)
 
 
 def _questions(count: int, spelling: str) -> list[bytes]:
     """Upper and lower case are one name and different datagrams."""
     chance = random.Random(spelling)
-    found = []
+    questions = []
     for number in range(count):
         name = f"web-{number}.default.svc.cluster.local"
         mixed = "".join(chance.choice((letter.lower(), letter.upper())) for letter in name)
-        found.append(dns.message.make_query(mixed, "A", use_edns=0).to_wire())
-    return found
+        questions.append(dns.message.make_query(mixed, "A", use_edns=0).to_wire())
+    return questions
 
 
 def _quantiles(name: str, taken: list[float]) -> dict[str, float]:

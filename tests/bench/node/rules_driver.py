@@ -124,8 +124,8 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
         await trio.sleep(1)
         nursery.cancel_scope.cancel()
     asking.terminate()
-    _, told = asking.communicate(timeout=5)
-    answers = [(float(at), name) for at, name in (line.split() for line in told.splitlines() if line)]
+    _, output = asking.communicate(timeout=5)
+    answers = [(float(at), name) for at, name in (line.split() for line in output.splitlines() if line)]
     for process, _ in pods:
         process.kill()
         process.wait(timeout=5)
@@ -138,8 +138,8 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
 def _milliseconds(answers: list[tuple[float, str]], handed: float, end: float, name: str) -> float:
     """Until the first connection began of those that went to the new endpoint, and none after them to the old one
     before ``end``; one that came even later counts as late as it was."""
-    found = [at for at, who in answers if at >= handed and who == name]
-    return 1e3 * (max((at for at in found if at < end), default=found[0]) - handed)
+    times = [at for at, who in answers if at >= handed and who == name]
+    return 1e3 * (max((at for at in times if at < end), default=times[0]) - handed)
 
 
 def _pod(name: str) -> tuple[subprocess.Popen[bytes], int]:

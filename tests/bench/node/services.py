@@ -58,8 +58,10 @@ def rules(repetitions: int) -> list[Figure]:
 
 def _changes(host: Host, services: int, changes: int, pause_seconds: float) -> list[float]:
     command = [sys.executable, "-m", rules_driver.__name__, str(services), str(changes), str(pause_seconds)]
-    found: list[float] = json.loads(host.run(command, cwd=str(ROOT), timeout_seconds=120).stdout.splitlines()[-1])
-    return found
+    milliseconds: list[float] = json.loads(
+        host.run(command, cwd=str(ROOT), timeout_seconds=120).stdout.splitlines()[-1]
+    )
+    return milliseconds
 
 
 # -- requests -----------------------------------------------------------------------------------------------------
@@ -115,12 +117,12 @@ def _pairs(
 ) -> tuple[list[Answered], list[Answered]]:
     """Which of a pair comes first alternates; a short run before all others counts for nothing."""
     urls = [f"http://{ip}:{_DIRECT_PORT}/", f"http://{_WEB}/"]
-    found: dict[str, list[Answered]] = {url: [] for url in urls}
+    runs: dict[str, list[Answered]] = {url: [] for url in urls}
     _wrk(client, urls[0], header, 1)
     for number in range(repetitions):
         for url in urls if number % 2 == 0 else urls[::-1]:
-            found[url].append(_wrk(client, url, header, seconds))
-    return found[urls[0]], found[urls[1]]
+            runs[url].append(_wrk(client, url, header, seconds))
+    return runs[urls[0]], runs[urls[1]]
 
 
 def _wrk(client: Pod, url: str, header: str, seconds: float) -> Answered:
@@ -188,7 +190,7 @@ def _moved(cluster: Cluster, here: Space) -> float:
         until(
             "a pod runs on each worker",
             lambda: {pod["spec"]["nodeName"] for pod in here.live_pods("web", 2)},
-            holds=lambda found: found == {"w1", "w2"},
+            holds=lambda nodes: nodes == {"w1", "w2"},
         )
     address = outside_address(here, "web")
     until("it answers", lambda: who(cluster, address), holds=bool)

@@ -29,7 +29,7 @@ _INSIDE = "--inside"
 
 
 def measured(folder: Path, only: list[str], rounds: int, seconds: float, kills: int, churns: int) -> dict[str, Any]:
-    found: dict[str, Any] = {"runs": [], "killed": {}, "memory": {}}
+    results: dict[str, Any] = {"runs": [], "killed": {}, "memory": {}}
     identities = Identities(folder / "identities")
     with ExitStack() as stack:
         masters, etcd = Masters(folder, identities), Etcd(folder, identities, tls=True)
@@ -51,37 +51,37 @@ def measured(folder: Path, only: list[str], rounds: int, seconds: float, kills: 
                     result = measure.in_process(masters, cell, seconds)
                 else:
                     result = measure.over_tcp(load, systems[name], cell, seconds)
-                found["runs"].append({"cell": cell.name, "system": name, "round": number, **result})
+                results["runs"].append({"cell": cell.name, "system": name, "round": number, **result})
 
         if "writes" in only:
             for number, order in enumerate(cells.interleaved(("masters", "etcd"), rounds)):
                 for cell in cells.writes():
                     run(cell, number, (*order, "in-process"))
-                    told(found["runs"], cell.name)
+                    print_progress(results["runs"], cell.name)
         if "mixes" in only:
             for number, order in enumerate(cells.interleaved(("masters", "etcd"), rounds)):
                 for cell in cells.mixes():
                     run(cell, number, tuple(order))
-                    told(found["runs"], cell.name)
+                    print_progress(results["runs"], cell.name)
         if "plain" in only:
             for number, order in enumerate(cells.interleaved(("masters-clear", "masters"), rounds)):
                 for cell in cells.on_disk():
                     run(cell, number, tuple(order))
-                    told(found["runs"], cell.name)
+                    print_progress(results["runs"], cell.name)
                 for cell in (each for each in cells.writes() if each.value_bytes == 256):
                     run(cell, number, ("etcd-plain",))
             plain.close()
             clear.close()
         if "killed" in only:
             for each in (masters, etcd):
-                found["killed"][each.name] = [measure.leader_killed(each, client) for _ in range(kills)]
+                results["killed"][each.name] = [measure.leader_killed(each, client) for _ in range(kills)]
         if "memory" in only:
             for each in (masters, etcd):
-                found["memory"][each.name] = measure.memory(load, each, churns)
-    return found
+                results["memory"][each.name] = measure.memory(load, each, churns)
+    return results
 
 
-def told(runs: list[dict[str, Any]], cell: str) -> None:
+def print_progress(runs: list[dict[str, Any]], cell: str) -> None:
     """A line for people who watch."""
     last = {run["system"]: run for run in runs if run["cell"] == cell}
     parts = []
@@ -114,7 +114,7 @@ def main() -> int:
     rounds, seconds, kills, churns = (1, 1.0, 2, 1) if options.quick else (5, 2.0, 10, 3)
     began, here = dt.datetime.now(dt.UTC), machine.describe()
     with tempfile.TemporaryDirectory(dir=options.folder) as folder:
-        found = measured(Path(folder), only, options.rounds or rounds, options.seconds or seconds, kills, churns)
+        results = measured(Path(folder), only, options.rounds or rounds, options.seconds or seconds, kills, churns)
     document = {
         "date": began.isoformat(timespec="seconds"),
         "seconds": round((dt.datetime.now(dt.UTC) - began).total_seconds()),
@@ -124,8 +124,8 @@ def main() -> int:
         "commit": machine.commit(),
         "machine": here,
         "load_at_end": machine.busyness(),
-        **found,
-        "ratios": report.ratios(found["runs"]),
+        **results,
+        "ratios": report.ratios(results["runs"]),
     }
     options.output.parent.mkdir(parents=True, exist_ok=True)
     options.output.write_text(json.dumps(document, indent=1) + "\n")

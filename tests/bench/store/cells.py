@@ -28,8 +28,8 @@ class Cell:
             what = f"{self.clients} clients, {self.reads}0 % reads"
         if self.watchers:
             what += f", {self.watchers:,} watchers"
-        told = ", on disk" if self.on_disk else ""
-        return f"{what}, {'1 KiB' if self.value_bytes == 1_024 else f'{self.value_bytes} B'}{told}"
+        suffix = ", on disk" if self.on_disk else ""
+        return f"{what}, {'1 KiB' if self.value_bytes == 1_024 else f'{self.value_bytes} B'}{suffix}"
 
 
 def writes() -> list[Cell]:

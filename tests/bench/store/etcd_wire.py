@@ -48,10 +48,10 @@ def watched_values(answer: bytes) -> list[bytes]:
 
 def leads(status: bytes) -> bool:
     """The member that answered ``STATUS`` is the leader."""
-    found = dict(fields(status))
-    header = found[_STATUS_HEADER]
+    status_fields = dict(fields(status))
+    header = status_fields[_STATUS_HEADER]
     assert isinstance(header, bytes)
-    return dict(fields(header)).get(_HEADER_MEMBER) == found.get(_STATUS_LEADER, 0)
+    return dict(fields(header)).get(_HEADER_MEMBER) == status_fields.get(_STATUS_LEADER, 0)
 
 
 def fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:

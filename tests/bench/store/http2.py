@@ -63,7 +63,7 @@ class Http2:
         """Raises Http2Failed."""
         buffer = self._buffer
         buffer += data
-        found: list[tuple[int, bytes]] = []
+        messages: list[tuple[int, bytes]] = []
         at, end = 0, len(buffer)
         while end - at >= _HEAD:
             size = int.from_bytes(buffer[at : at + 3], "big")
@@ -71,14 +71,14 @@ class Http2:
                 break
             kind, flags = buffer[at + 3], buffer[at + 4]
             stream = int.from_bytes(buffer[at + 5 : at + 9], "big")
-            self._on_frame(kind, flags, stream, bytes(buffer[at + _HEAD : at + _HEAD + size]), found)
+            self._on_frame(kind, flags, stream, bytes(buffer[at + _HEAD : at + _HEAD + size]), messages)
             at += _HEAD + size
         del buffer[:at]
-        return found
+        return messages
 
-    def _on_frame(self, kind: int, flags: int, stream: int, body: bytes, found: list[tuple[int, bytes]]) -> None:
+    def _on_frame(self, kind: int, flags: int, stream: int, body: bytes, messages: list[tuple[int, bytes]]) -> None:
         if kind == _DATA:
-            self._on_data(stream, body, found)
+            self._on_data(stream, body, messages)
         elif kind == _HEADERS:
             if flags & _END_STREAM and self._parts.pop(stream, None) is not None:
                 raise Http2Failed(f"a call ended without an answer: trailers {body!r}")
@@ -96,7 +96,7 @@ class Http2:
         elif kind in (_RST_STREAM, _GOAWAY):
             raise Http2Failed(f"the server ended {'a call' if kind == _RST_STREAM else 'the connection'}: {body!r}")
 
-    def _on_data(self, stream: int, body: bytes, found: list[tuple[int, bytes]]) -> None:
+    def _on_data(self, stream: int, body: bytes, messages: list[tuple[int, bytes]]) -> None:
         self._unacknowledged += len(body)
         if self._unacknowledged > _WINDOW_BYTES // 2:
             self._grant(self._unacknowledged)
@@ -106,7 +106,7 @@ class Http2:
             return
         part += body
         while len(part) >= 5 and len(part) >= 5 + (size := int.from_bytes(part[1:5], "big")):
-            found.append((stream, bytes(part[5 : 5 + size])))
+            messages.append((stream, bytes(part[5 : 5 + size])))
             del part[: 5 + size]
             if stream not in self._open:
                 del self._parts[stream]  # a unary call has one answer; its end may follow unnoticed

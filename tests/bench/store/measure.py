@@ -37,10 +37,10 @@ class Load:
         order |= {"system": system.name, "address": address, "identity": self._identity}
         self._process.stdin.write(json.dumps(order).encode() + b"\n")
         self._process.stdin.flush()
-        found: dict[str, Any] = json.loads(self._process.stdout.readline())
-        if "failed" in found:
-            raise OSError(f"{system.name}: {found['failed']}")
-        return found
+        answer: dict[str, Any] = json.loads(self._process.stdout.readline())
+        if "failed" in answer:
+            raise OSError(f"{system.name}: {answer['failed']}")
+        return answer
 
     def close(self) -> None:
         self._process.kill()
@@ -57,18 +57,18 @@ def over_tcp(load: Load, system: Masters | Etcd, cell: Cell, seconds: float) -> 
     address = system.address(system.leader())
     order = {"clients": cell.clients, "value_bytes": cell.value_bytes, "reads": cell.reads, "watchers": cell.watchers}
     with _cost(system) as cost:
-        found = load.ask(system, address, seconds=seconds, **order)
-    return found | cost(found)
+        result = load.ask(system, address, seconds=seconds, **order)
+    return result | cost(result)
 
 
 def in_process(system: Masters, cell: Cell, seconds: float) -> dict[str, Any]:
     """Writers inside the leader, as the API server, the controllers and the scheduler are."""
     with _cost(system) as cost:
-        found = system.ask(
+        answer = system.ask(
             system.leader(), "load", writers=cell.clients, seconds=seconds, bytes=cell.value_bytes, prefix="in"
         )
-    writes = {"count": found["writes"], "p50_ms": found["p50_ms"], "p99_ms": found["p99_ms"]}
-    result = {"seconds": found["writes"] / found["per_second"], "writes": writes, "reads": None, "seen": None}
+    writes = {"count": answer["writes"], "p50_ms": answer["p50_ms"], "p99_ms": answer["p99_ms"]}
+    result = {"seconds": answer["writes"] / answer["per_second"], "writes": writes, "reads": None, "seen": None}
     return result | cost(result)
 
 
@@ -76,11 +76,11 @@ def in_process(system: Masters, cell: Cell, seconds: float) -> dict[str, Any]:
 def _cost(system: Masters | Etcd) -> Iterator[Callable[[dict[str, Any]], dict[str, Any]]]:
     syncs, cpu = system.syncs(), system.cpu_seconds()
 
-    def cost(found: dict[str, Any]) -> dict[str, Any]:
-        writes = found["writes"]["count"]
-        requests = writes + (found["reads"]["count"] if found["reads"] else 0)
+    def cost(result: dict[str, Any]) -> dict[str, Any]:
+        writes = result["writes"]["count"]
+        requests = writes + (result["reads"]["count"] if result["reads"] else 0)
         return {
-            "requests_per_second": requests / found["seconds"],
+            "requests_per_second": requests / result["seconds"],
             "syncs_per_write": (system.syncs() - syncs) / writes,
             "cpu_us_per_request": 1e6 * (system.cpu_seconds() - cpu) / requests,
         }
@@ -125,10 +125,10 @@ def _writer(name: str, address: str, identity: Path) -> Iterator[Callable[[int],
 def memory(load: Load, system: Masters | Etcd, churns: int) -> dict[str, float]:
     """MB of the largest member: before, with 10,000 objects of 1 KiB more, and after each was written again often."""
     address = system.address(system.leader())
-    found = {"before": system.memory_mb()}
+    megabytes = {"before": system.memory_mb()}
     load.ask(system, address, fill=FILL, rounds=1, prefix="fill", value_bytes=1_024)
-    found["with_10000"] = system.memory_mb()
+    megabytes["with_10000"] = system.memory_mb()
     for number in range(1, 3):
         load.ask(system, address, fill=FILL, rounds=churns, prefix="fill", value_bytes=1_024)
-        found[f"after {number * churns * FILL:,} more writes of those"] = system.memory_mb()
-    return found
+        megabytes[f"after {number * churns * FILL:,} more writes of those"] = system.memory_mb()
+    return megabytes

@@ -66,8 +66,8 @@ class Desk:
     async def _read(self, _peer: RpcPeer, params: Any) -> list[bytes | None]:
         await self._store.read_barrier()
         view = self._store.view()
-        found = [view.stored("ConfigMap", NAMESPACE, name) for name in params["names"]]
-        return [each.json if each is not None else None for each in found]
+        objects = [view.stored("ConfigMap", NAMESPACE, name) for name in params["names"]]
+        return [each.json if each is not None else None for each in objects]
 
     async def _watch(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         """One reader of the history for all watchers of a connection, as for the nodes of a master (nodes/feed.py)."""
@@ -75,9 +75,9 @@ class Desk:
         async with self._store.watch(self._store.revision) as changes:
             await stream.send([b""])  # they watch from a revision on, so nothing is missed from here
             async for batch in changes:
-                told = [each.after.json for each in batch if each.after is not None and each.key.name in watchers]
-                if told:
-                    await stream.send(told)
+                documents = [each.after.json for each in batch if each.after is not None and each.key.name in watchers]
+                if documents:
+                    await stream.send(documents)
 
 
 async def main(folder: Path, name: str, members: dict[str, str], encrypted: bool) -> None:

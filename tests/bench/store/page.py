@@ -46,19 +46,21 @@ def _ratios(document: Mapping[str, Any]) -> str:
         "| masters / etcd, over TCP | throughput | p50 | p99 | target | met | CPU | fsyncs a write |",
         "|---|---|---|---|---|---|---|---|",
     ]
-    for cell, found in ratios(document["runs"]).items():
-        target, met = _judged(cell, found)
-        measured = f"**{_ratio(found['throughput'])}** | {_ratio(found['p50'])} | {_ratio(found['p99'])}"
-        cost = f"{middle_of(found['cpu']):.2f} | {middle_of(found['syncs']):.2f}"
+    for cell, cell_ratios in ratios(document["runs"]).items():
+        target, met = _judged(cell, cell_ratios)
+        measured = (
+            f"**{_ratio(cell_ratios['throughput'])}** | {_ratio(cell_ratios['p50'])} | {_ratio(cell_ratios['p99'])}"
+        )
+        cost = f"{middle_of(cell_ratios['cpu']):.2f} | {middle_of(cell_ratios['syncs']):.2f}"
         lines.append(f"| {cell} | {measured} | {target} | {met} | {cost} |")
     return "\n".join(lines) + "\n"
 
 
-def _judged(cell: str, found: Mapping[str, Sequence[float]]) -> tuple[str, str]:
+def _judged(cell: str, cell_ratios: Mapping[str, Sequence[float]]) -> tuple[str, str]:
     """Only writes have targets."""
     if "reads" in cell or "watchers" in cell:
         return "", ""
-    p50, p99, rate = (middle_of(found[what]) for what in ("p50", "p99", "throughput"))
+    p50, p99, rate = (middle_of(cell_ratios[what]) for what in ("p50", "p99", "throughput"))
     if cell.startswith("1 writer,"):
         return f"p50 <= {_P50}", "yes" if p50 <= _P50 else "**no**"
     met = rate >= _THROUGHPUT and p99 <= _P99
@@ -79,9 +81,9 @@ def _absolute(document: Mapping[str, Any]) -> str:
             share = statistics.median(run.get("cpu_share", 0.0) for run in own)
             latencies = f"{figures['p50']:.2f} / {figures['p99']:.1f}"
             for kind, words in (("reads", "reads"), ("seen", "watchers see it after")):
-                found = [run[kind] for run in own if run[kind]]
-                if found:
-                    late = [statistics.median(each[what] for each in found) for what in ("p50_ms", "p99_ms")]
+                summaries = [run[kind] for run in own if run[kind]]
+                if summaries:
+                    late = [statistics.median(each[what] for each in summaries) for what in ("p50_ms", "p99_ms")]
                     latencies += f"; {words} {late[0]:.1f} / {late[1]:.1f}"
             lines.append(
                 f"| {cell} | {_NAMES[system]} | {figures['throughput']:,.0f} | {latencies} | {figures['cpu']:.0f} "
@@ -126,11 +128,11 @@ def _bounds(bounds: Mapping[str, Any]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _ratio(found: Sequence[float]) -> str:
-    return f"{middle_of(found):.2f} ({min(found):.2f}-{max(found):.2f})"
+def _ratio(samples: Sequence[float]) -> str:
+    return f"{middle_of(samples):.2f} ({min(samples):.2f}-{max(samples):.2f})"
 
 
 if __name__ == "__main__":
     paths = [Path(argument) for argument in sys.argv[1:3]]
-    found = [json.loads(path.read_text()) for path in paths]
-    PAGE.write_text(filled(PAGE.read_text(), found[0], found[1] if len(found) > 1 else None))
+    documents = [json.loads(path.read_text()) for path in paths]
+    PAGE.write_text(filled(PAGE.read_text(), documents[0], documents[1] if len(documents) > 1 else None))

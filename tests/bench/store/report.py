@@ -14,16 +14,16 @@ Run = Mapping[str, Any]
 
 def ratios(runs: Sequence[Run]) -> dict[str, dict[str, list[float]]]:
     """By cell: masters over etcd in each round, for throughput, p50 and p99 of writes, CPU, syncs."""
-    found: dict[str, dict[str, list[float]]] = {}
+    by_cell: dict[str, dict[str, list[float]]] = {}
     for cell in dict.fromkeys(run["cell"] for run in runs):
         rounds = sorted({run["round"] for run in runs if run["cell"] == cell})
         pairs = [(_one(runs, cell, "masters", each), _one(runs, cell, "etcd", each)) for each in rounds]
         both = [(ours, theirs) for ours, theirs in pairs if ours is not None and theirs is not None]
         if both:
-            found[cell] = {
+            by_cell[cell] = {
                 what: [_value(ours, what) / _value(theirs, what) for ours, theirs in both] for what in _VALUES
             }
-    return found
+    return by_cell
 
 
 _VALUES = {
@@ -40,8 +40,8 @@ def values(runs: Sequence[Run]) -> dict[str, list[float]]:
     return {what: [_value(run, what) for run in runs] for what in _VALUES}
 
 
-def middle_of(found: Sequence[float]) -> float:
-    return statistics.median(found)
+def middle_of(samples: Sequence[float]) -> float:
+    return statistics.median(samples)
 
 
 def _value(run: Run, what: str) -> float:
@@ -56,7 +56,7 @@ def text(document: Mapping[str, Any]) -> str:
     runs = document["runs"]
     lines = []
     for cell, by_value in document["ratios"].items():
-        lines.append(cell + ": " + ", ".join(f"{what} {_middle(found)}" for what, found in by_value.items()))
+        lines.append(cell + ": " + ", ".join(f"{what} {_middle(samples)}" for what, samples in by_value.items()))
         for system in dict.fromkeys(run["system"] for run in runs if run["cell"] == cell):
             own = [run for run in runs if (run["cell"], run["system"]) == (cell, system)]
             figures = {what: middle_of(each) for what, each in values(own).items()}
@@ -70,5 +70,5 @@ def text(document: Mapping[str, Any]) -> str:
     return "\n".join(lines)
 
 
-def _middle(found: Sequence[float]) -> str:
-    return f"{middle_of(found):.2f} ({min(found):.2f}-{max(found):.2f})"
+def _middle(samples: Sequence[float]) -> str:
+    return f"{middle_of(samples):.2f} ({min(samples):.2f}-{max(samples):.2f})"

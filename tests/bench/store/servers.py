@@ -128,8 +128,8 @@ class Masters(Members):
         line = stdout.readline()
         if not line:
             raise OSError(f"{member} has ended: see {self.folder / member}.log")
-        found: dict[str, Any] = json.loads(line)
-        return found
+        answer: dict[str, Any] = json.loads(line)
+        return answer
 
 
 class Etcd(Members):
@@ -207,14 +207,14 @@ class Etcd(Members):
 
 
 def _the_one(members: dict[str, Any], holds: Callable[[str], bool], what: str) -> str:
-    found: list[str] = []
+    matching: list[str] = []
 
     def one() -> bool:
-        found[:] = [member for member in members if holds(member)]
-        return len(found) == 1
+        matching[:] = [member for member in members if holds(member)]
+        return len(matching) == 1
 
     until(one, f"one member {what}")
-    return found[0]
+    return matching[0]
 
 
 def until(holds: Callable[[], bool], what: str) -> None:

@@ -35,8 +35,8 @@ def test_an_answer_that_comes_byte_by_byte_is_given_out_once_and_whole() -> None
     wire = Http2("a", "https")
     stream = wire.call(etcd_wire.PUT, b"")
     answer = frame(1, 4, stream, b"\x88") + frame(0, 0, stream, message(b"yes")) + frame(1, 5, stream, b"trailers")
-    found = [each for byte in SETTINGS_OF_SERVER + answer for each in wire.receive(bytes([byte]))]
-    assert found == [(stream, b"yes")]
+    messages = [each for byte in SETTINGS_OF_SERVER + answer for each in wire.receive(bytes([byte]))]
+    assert messages == [(stream, b"yes")]
 
 
 def test_a_call_that_ends_without_data_was_refused() -> None:

@@ -34,7 +34,7 @@ async def session() -> None:
     assert (done.stdout, done.stderr, done.returncode) == (b"out\n", b"err\n", 4)
     async with web.portforward(8080, local_port="auto") as port:
         assert await asyncio.to_thread(_page, port) == b"hello\n"
-    assert [found.name async for found in api.get("pods")] == ["web"]
+    assert [pod.name async for pod in api.get("pods")] == ["web"]
 
 
 def _page(port: int) -> bytes:

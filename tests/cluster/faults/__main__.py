@@ -39,8 +39,8 @@ if __name__ == "__main__":
     lines.write_bytes(b"")
     os.environ[REPORT] = str(lines.absolute())
     code = pytest.main(["-q", str(Path(__file__).parent)])
-    found = [json.loads(line) for line in lines.read_text().splitlines()]
-    target.write_text(json.dumps(found, indent=1) + "\n")
+    records = [json.loads(line) for line in lines.read_text().splitlines()]
+    target.write_text(json.dumps(records, indent=1) + "\n")
     lines.unlink()
-    print(table(found))
+    print(table(records))
     raise SystemExit(code)

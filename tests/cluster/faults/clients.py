@@ -41,11 +41,11 @@ Answered = Callable[[Call, float, dict[str, Any]], None]
 class Place:
     """Hold the masters as one client sees them, and the collection it works on."""
 
-    def __init__(self, found: access.Access, namespace: str, first: int) -> None:
-        servers = list(found.servers)
+    def __init__(self, credentials: access.Access, namespace: str, first: int) -> None:
+        servers = list(credentials.servers)
         self.servers = servers[first % len(servers) :] + servers[: first % len(servers)]
         self.path = f"/api/v1/namespaces/{namespace}/configmaps"
-        self.context: ssl.SSLContext = access.ssl_context(found)
+        self.context: ssl.SSLContext = access.ssl_context(credentials)
 
     def connect(self, timeout_seconds: float) -> http.client.HTTPSConnection:
         """Connect to the first master at once, so that whatever fails here was never sent."""
@@ -232,19 +232,19 @@ class Observer(threading.Thread):
 
 def main(kubeconfig: str, namespace: str, folder: Path) -> None:
     stop = threading.Event()
-    found = access.load([Path(kubeconfig)])
+    credentials = access.load([Path(kubeconfig)])
     ops, seen = Lines(folder / "ops.jsonl"), Lines(folder / "seen.jsonl")
-    start = Place(found, namespace, 0)
+    start = Place(credentials, namespace, 0)
     begun = start.connect(ANSWER_SECONDS)
     begun.request("GET", start.path)
     revision = int(json.loads(begun.getresponse().read())["metadata"]["resourceVersion"])
     begun.close()
-    masters = range(len(found.servers))
+    masters = range(len(credentials.servers))
     threads: list[threading.Thread] = [
-        *(Watcher(number, Place(found, namespace, number), revision, folder, stop) for number in masters),
-        *(Observer(Place(found, namespace, number), seen, stop) for number in masters),
+        *(Watcher(number, Place(credentials, namespace, number), revision, folder, stop) for number in masters),
+        *(Observer(Place(credentials, namespace, number), seen, stop) for number in masters),
     ]
-    writers = [Writer(number, Place(found, namespace, number), ops, stop) for number in range(WRITERS)]
+    writers = [Writer(number, Place(credentials, namespace, number), ops, stop) for number in range(WRITERS)]
     for thread in [*threads, *writers]:
         thread.start()
     print("started", flush=True)

@@ -108,7 +108,7 @@ class Load:
         until(
             f"{count} more acknowledged writes",
             lambda: sum(verdicts.is_acknowledged_write(op) and op.started > now for op in self.ops()),
-            holds=lambda found: found >= count,
+            holds=lambda acknowledged: acknowledged >= count,
             seconds=seconds,
             step=0.1,
         )
@@ -200,8 +200,10 @@ class Load:
     def _differing(self, stored: verdicts.Stored, newest: int) -> list[str]:
         """Return the masters that do not hold by themselves what all of them said together."""
         path = f"{self.here.path('ConfigMap')}?resourceVersion={newest}"
-        found = {master.name: contents(self.cluster.api.at(master.ip).items(path)) for master in self.cluster.masters}
-        return [f"{name} holds something else than its peers" for name, held in found.items() if held != stored]
+        by_master = {
+            master.name: contents(self.cluster.api.at(master.ip).items(path)) for master in self.cluster.masters
+        }
+        return [f"{name} holds something else than its peers" for name, held in by_master.items() if held != stored]
 
     def _nodes(self) -> dict[str, str]:
         """Return since when each node is ready."""

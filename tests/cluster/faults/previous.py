@@ -20,9 +20,9 @@ _ARCHIVE = Path(__file__).with_name("previous.tar.xz")
 
 def unpacked(folder: Path) -> list[str]:
     """Unpack the source into ``folder``, and return the command line that stands for its `orchestr8`."""
-    with tarfile.open(_ARCHIVE) as found:
-        found.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
-        found.extractall(folder)
+    with tarfile.open(_ARCHIVE) as archive:
+        archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
+        archive.extractall(folder)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     subprocess.run([*pip, f"--target={folder}", *_LIBRARIES], check=True)
     program = ["env", f"PYTHONPATH={folder}", "PYTHONDONTWRITEBYTECODE=1", sys.executable]

@@ -18,7 +18,7 @@ def test_a_leader_whose_clock_is_an_hour_off_leads_on(masters: FaultyMasters) ->
         for offset in (_HOUR_SECONDS, -_HOUR_SECONDS):
             masters.shims[leader].wrong_clock(offset)
             load.lasts(2)
-            until("status tells of it", masters.status, holds=lambda told: "clocks are" in str(told["warnings"]))
+            until("status tells of it", masters.status, holds=lambda status: "clocks are" in str(status["warnings"]))
             load.wait_for_writes()
         load.fault_ends(f"the clock of {leader} was moved in {masters.shims[leader].seen('clock')} steps")
     assert not load.result.changes and load.result.terms == 0

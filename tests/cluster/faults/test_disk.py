@@ -45,12 +45,12 @@ def test_a_leader_whose_disk_is_full_hands_over_stays_readable_and_comes_back(ma
         masters.images[leader].fill()
         until("another leads", masters.leader, holds=lambda name: name != leader)
         load.wait_for_writes()
-        until("its status says why", lambda: _warnings(alone), holds=lambda told: "No space left" in told)
+        until("its status says why", lambda: _warnings(alone), holds=lambda warnings: "No space left" in warnings)
         assert masters.process(leader).poll() is None
         assert alone.items(f"{load.here.path('ConfigMap')}?resourceVersion=0")
         load.fault_ends(f"the disk of {leader} refused a byte more")
         masters.images[leader].relieve()
-        until("it has room again", lambda: _warnings(alone), holds=lambda told: "No space left" not in told)
+        until("it has room again", lambda: _warnings(alone), holds=lambda warnings: "No space left" not in warnings)
     assert len(load.result.changes) == 1
 
 

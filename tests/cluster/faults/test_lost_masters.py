@@ -65,7 +65,7 @@ def test_a_survivor_founds_the_cluster_anew_and_the_others_come_back(
             until(
                 "three masters vote again",
                 lambda: masters.api.get(_STATUS)["masters"],
-                holds=lambda told: [each["role"] for each in told].count("voter") == 2,
+                holds=lambda members: [each["role"] for each in members].count("voter") == 2,
                 seconds=60,
             )
             load.wait_for_writes()

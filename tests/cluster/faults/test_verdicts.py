@@ -102,7 +102,7 @@ def _expire_a_watch(ops: list[Op], stored: Any, watches: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("plant", "found"),
+    ("plant", "expected"),
     [
         (_lose, "1 of 1 acknowledged writes are not there"),
         (_move, "1 of 1 acknowledged writes are not there"),
@@ -117,10 +117,10 @@ def _expire_a_watch(ops: list[Op], stored: Any, watches: Any) -> None:
         (_expire_a_watch, "had to start anew"),
     ],
 )
-def test_a_planted_fault_is_found(plant: Callable[[list[Op], Any, Any], None], found: str) -> None:
+def test_a_planted_fault_is_found(plant: Callable[[list[Op], Any, Any], None], expected: str) -> None:
     run = _sound()
     plant(*run)
-    assert any(found in complaint for complaint in _complaints(*run))
+    assert any(expected in complaint for complaint in _complaints(*run))
 
 
 def _seen(at: float, master: str, term: int, leader: str | None, claim: int | None = 1) -> Seen:
@@ -128,21 +128,21 @@ def _seen(at: float, master: str, term: int, leader: str | None, claim: int | No
 
 
 def test_a_second_claim_in_one_term_is_found() -> None:
-    told = [_seen(1, "m1", 3, "m1", 7), _seen(5, "m2", 4, "m2", 7), _seen(6, "m2", 4, "m2", 8)]
-    assert not verdicts.claimed_too_often(told, since=2)
-    assert verdicts.claimed_too_often([*told, _seen(7, "m2", 4, "m2", 9)], since=2)
+    statuses = [_seen(1, "m1", 3, "m1", 7), _seen(5, "m2", 4, "m2", 7), _seen(6, "m2", 4, "m2", 8)]
+    assert not verdicts.claimed_too_often(statuses, since=2)
+    assert verdicts.claimed_too_often([*statuses, _seen(7, "m2", 4, "m2", 9)], since=2)
     assert not verdicts.claimed_too_often([_seen(1, "m1", 3, "m1", None), _seen(7, "m2", 4, "m2", 9)], since=2)
 
 
 def test_two_leaders_of_one_term_are_found() -> None:
-    told = [_seen(1, "m1", 3, "m1"), _seen(2, "m2", 3, None), _seen(3, "m2", 4, "m2")]
-    assert not verdicts.led_at_once(told)
-    assert verdicts.led_at_once([*told, _seen(4, "m3", 4, "m3")])
+    statuses = [_seen(1, "m1", 3, "m1"), _seen(2, "m2", 3, None), _seen(3, "m2", 4, "m2")]
+    assert not verdicts.led_at_once(statuses)
+    assert verdicts.led_at_once([*statuses, _seen(4, "m3", 4, "m3")])
 
 
 def test_only_leaders_that_came_after_the_fault_are_counted_as_changes() -> None:
-    told = [_seen(1, "m1", 3, "m1"), _seen(5, "m2", 3, "m1"), _seen(6, "m2", 4, "m2"), _seen(7, "m3", 4, "m2")]
-    assert verdicts.changes_of_leader(told, since=2) == [(4, "m2")]
+    statuses = [_seen(1, "m1", 3, "m1"), _seen(5, "m2", 3, "m1"), _seen(6, "m2", 4, "m2"), _seen(7, "m3", 4, "m2")]
+    assert verdicts.changes_of_leader(statuses, since=2) == [(4, "m2")]
 
 
 def test_a_gap_counts_to_the_ends_of_its_window() -> None:

@@ -66,8 +66,8 @@ def _backup(cluster: Cluster) -> tuple[str, str]:
     """Return a master and the newest backup that it has made by itself."""
 
     def newest() -> list[tuple[str, str]]:
-        told = cluster.api.get("/orchestr8/v1/backups")["masters"]
-        return [(each["master"], each["entries"][0]["name"]) for each in told if each["entries"]]
+        by_master = cluster.api.get("/orchestr8/v1/backups")["masters"]
+        return [(each["master"], each["entries"][0]["name"]) for each in by_master if each["entries"]]
 
     return until("a master has a backup", newest, holds=bool, seconds=60)[0]
 

@@ -96,9 +96,9 @@ def watched_wrongly(watches: Mapping[str, Sequence[Mapping[str, Any]]], ops: Seq
         again = [value for value, count in values.items() if count > 1 and value is not None]  # None: not a client's
         if again:
             complaints.append(f"{name}: saw {again[:_SHOWN]} written more than once")
-    told = {tuple((event.get("revision"), event.get("name")) for event in events) for events in watches.values()}
-    if len(told) > 1:
-        complaints.append(f"the watchers were told different things: {[len(each) for each in told]} events")
+    histories = {tuple((event.get("revision"), event.get("name")) for event in events) for events in watches.values()}
+    if len(histories) > 1:
+        complaints.append(f"the watchers were told different things: {[len(each) for each in histories]} events")
     return complaints
 
 

@@ -101,9 +101,9 @@ def registry(shared_cluster: Cluster) -> Registry:
 
 @pytest.fixture
 def settings(shared_cluster: Cluster) -> Iterator[Settings]:
-    found = Settings(shared_cluster.api)
-    yield found
-    found.clear()
+    cluster_settings = Settings(shared_cluster.api)
+    yield cluster_settings
+    cluster_settings.clear()
 
 
 @pytest.fixture(scope="package")

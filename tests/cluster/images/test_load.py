@@ -35,8 +35,8 @@ def test_an_image_in_a_file_runs_on_every_node_and_each_part_was_sent_once_to_ea
     file, image = cluster.lab.folder / "oci.tar", server.layered("loaded")
     first, second = "by.hand/layers:1", "by.hand/docker:1"
     parts_bytes = archives.oci(file, image, first)
-    told = cluster.cli("image", "load", str(file))
-    assert received(cluster, first) == {"w1": parts_bytes, "w2": parts_bytes}, told
+    output = cluster.cli("image", "load", str(file))
+    assert received(cluster, first) == {"w1": parts_bytes, "w2": parts_bytes}, output
     for node in ("w1", "w2"):
         here.create(of_image(f"loaded-{node}", first, "Never", node=node))
         running = here.pod_when(f"loaded-{node}", "runs", is_live)
@@ -59,12 +59,12 @@ def test_a_node_that_was_off_gets_the_image_when_it_comes_and_all_lose_it_when_i
     cluster.kill("w2", "worker")
     parts_bytes = archives.oci(file, server.layered("late"), name)
     cluster.cli("image", "load", str(file), "--no-wait")
-    until("w1 has it", lambda: received(cluster, name), holds=lambda found: "w1" in found)
+    until("w1 has it", lambda: received(cluster, name), holds=lambda bytes_by_node: "w1" in bytes_by_node)
     cluster.start_worker("w2")
     base = server.busybox("late")
     new_bytes = parts_bytes - len(base.blobs[_layer_of(base)])  # which was here before
     both = {"w1": new_bytes, "w2": new_bytes}
-    until("w2 has it, too", lambda: received(cluster, name), holds=lambda found: found == both)
+    until("w2 has it, too", lambda: received(cluster, name), holds=lambda bytes_by_node: bytes_by_node == both)
     cluster.cli("image", "remove", name)
     for worker in cluster.workers:
         until(

@@ -35,10 +35,10 @@ def test_each_failure_is_told_in_its_own_words_while_other_pods_start(
         until(
             f"an event of pull-{way} says so",
             lambda way=way: events(here, f"pull-{way}"),
-            holds=lambda told: ("Failed", "Error: ErrImagePull") in told,
+            holds=lambda events: ("Failed", "Error: ErrImagePull") in events,
         )
     here.pod_when("meanwhile", "runs although others cannot pull", is_live)
-    here.pod_when("pull-denied", "backs off", lambda told: waiting(told)[0] == "ImagePullBackOff")
+    here.pod_when("pull-denied", "backs off", lambda pod: waiting(pod)[0] == "ImagePullBackOff")
     registry.mend("broken")
     here.pod_when("pull-broken", "runs once the registry is well", is_live)
     registry.spoil("broken")
@@ -105,7 +105,7 @@ def test_an_image_is_a_read_only_volume_for_who_may_pull_it(
     once = {"volumes": [volume], "restartPolicy": "Never"}
     here.create(pod("volume", main, imagePullSecrets=[{"name": "login-of-volume"}], **once))
     here.create(pod("volume-without", main, **once))
-    here.pod_when("volume", "has done all of its script", lambda told: told["status"]["phase"] == "Succeeded")
+    here.pod_when("volume", "has done all of its script", lambda pod: pod["status"]["phase"] == "Succeeded")
     fails_with(here, "volume-without", "private/busybox", "unauthorized")
 
 
@@ -131,9 +131,9 @@ def test_registries_are_set_for_all_nodes_in_one_object_and_unset_again(
         ]
     )
     here.create(of_image("mirrored", "nowhere.lab/busybox:1", node="w2"))
-    told = here.pod_when("mirrored", "runs from the second mirror", is_live)
+    pod = here.pod_when("mirrored", "runs from the second mirror", is_live)
     digest = server.digest_of("private", "busybox")
-    assert told["status"]["containerStatuses"][0]["imageID"] == f"nowhere.lab/busybox@{digest}"
+    assert pod["status"]["containerStatuses"][0]["imageID"] == f"nowhere.lab/busybox@{digest}"
     here.create(of_image("trusted", f"{SECURE}/public/busybox:1"))
     here.pod_when("trusted", "runs now that its registry is trusted", is_live)
     files = ["find", "/etc/containers", "-name", "*orchestr8*"]
@@ -149,10 +149,10 @@ def test_a_digest_names_the_image_with_or_without_a_tag(here: Space, registry: R
     here.create(of_image("by-digest", f"{name}@{digest}"), of_image("by-both", f"{name}:other@{digest}"))
     here.create(of_image("no-such", f"{name}@sha256:{'0' * 64}"), of_image("no-name", f"{name}:"))
     for pod_name in ("by-digest", "by-both"):
-        told = here.pod_when(pod_name, "runs", is_live)
-        assert told["status"]["containerStatuses"][0]["imageID"] == f"{name}@{digest}"
+        pod = here.pod_when(pod_name, "runs", is_live)
+        assert pod["status"]["containerStatuses"][0]["imageID"] == f"{name}@{digest}"
     fails_with(here, "no-such", "manifest unknown")
-    here.pod_when("no-name", "has no image's name", lambda told: waiting(told)[0] == "InvalidImageName")
+    here.pod_when("no-name", "has no image's name", lambda pod: waiting(pod)[0] == "InvalidImageName")
 
 
 def test_many_pods_cost_one_pull_whose_progress_is_seen(

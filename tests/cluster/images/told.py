@@ -32,25 +32,24 @@ def pull_secret(name: str, host: str = PLAIN) -> dict[str, Any]:
     }
 
 
-def waiting(told: dict[str, Any]) -> tuple[str, str]:
+def waiting(pod: dict[str, Any]) -> tuple[str, str]:
     """Reason and message of the first container; empty when it does not wait."""
-    statuses = told["status"].get("containerStatuses") or [{}]
-    found = statuses[0].get("state", {}).get("waiting", {})
-    return found.get("reason", ""), found.get("message", "")
+    statuses = pod["status"].get("containerStatuses") or [{}]
+    state = statuses[0].get("state", {}).get("waiting", {})
+    return state.get("reason", ""), state.get("message", "")
 
 
 def fails_with(here: Space, name: str, *words: str, seconds: float = 30) -> str:
     """The message, as soon as the pod says that its pull has failed in these words."""
-    told = here.pod_when(
+    failing_pod = here.pod_when(
         name,
         f"fails to pull with {words}",
-        lambda found: (
-            waiting(found)[0] in ("ErrImagePull", "ImagePullBackOff")
-            and all(word in waiting(found)[1] for word in words)
+        lambda pod: (
+            waiting(pod)[0] in ("ErrImagePull", "ImagePullBackOff") and all(word in waiting(pod)[1] for word in words)
         ),
         seconds=seconds,
     )
-    return waiting(told)[1]
+    return waiting(failing_pod)[1]
 
 
 def events(here: Space, name: str) -> list[tuple[str, str]]:

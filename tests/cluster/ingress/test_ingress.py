@@ -62,8 +62,8 @@ def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, 
         except OSError as error:
             return 0, repr(error)
 
-    found = until(f"{host}{path} answers {status} at {address}", look, holds=lambda seen: seen[0] == status)
-    return found[1]
+    answer = until(f"{host}{path} answers {status} at {address}", look, holds=lambda seen: seen[0] == status)
+    return answer[1]
 
 
 def test_hosts_and_paths_lead_to_services_on_every_node(ingress_on: Cluster, kubectl: Program) -> None:

@@ -19,15 +19,15 @@ def main(arguments: list[str]) -> int:
     match arguments:
         case [] | ["list"]:
             for lab_id in sorted(record.lab_ids()):
-                found = record.load(lab_id)
+                lab_record = record.load(lab_id)
                 state = (
                     "no record"
-                    if found is None
-                    else f"kept as {found.kept_as}"
-                    if found.kept_as
-                    else f"owner {found.owner_pid}"
+                    if lab_record is None
+                    else f"kept as {lab_record.kept_as}"
+                    if lab_record.kept_as
+                    else f"owner {lab_record.owner_pid}"
                 )
-                print(lab_id, state, *(found.hosts if found else ()))
+                print(lab_id, state, *(lab_record.hosts if lab_record else ()))
         case ["down"]:
             print("taken down:", *(record.sweep(kept_too=True) or ["nothing"]))
         case ["down", *lab_ids]:

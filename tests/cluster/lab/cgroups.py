@@ -111,13 +111,13 @@ def folders_of(lab_id: str) -> list[Path]:
 
 def _hierarchies() -> list[Path]:
     """Mount points of the v1 hierarchies; a link such as ``cpu -> cpu,cpuacct`` is left out."""
-    found = []
+    mount_points = []
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         left, _, right = line.partition(" - ")
         mount_point = Path(left.split()[4])
         if right.split()[0] == "cgroup" and mount_point.parent == ROOT:
-            found.append(mount_point)
-    return found
+            mount_points.append(mount_point)
+    return mount_points
 
 
 def _create_unified(lab_id: str, host: str) -> Path:
@@ -135,12 +135,12 @@ def _enable_controllers(folder: Path) -> None:
 
 
 def _folders(lab_id: str, host: str | None) -> list[Path]:
-    found: list[Path] = []
+    folders: list[Path] = []
     for top in [ROOT] if is_unified() else _hierarchies():
         base = top / f"{_PREFIX}{lab_id}" / (host or "")
         if base.is_dir():
-            found += [Path(folder) for folder, _, _ in os.walk(base, topdown=False)]
-    return found
+            folders += [Path(folder) for folder, _, _ in os.walk(base, topdown=False)]
+    return folders
 
 
 def _read(path: Path) -> str:

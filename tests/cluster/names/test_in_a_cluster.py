@@ -57,7 +57,7 @@ def test_pods_find_services_pods_of_a_set_and_who_has_an_address(cluster: Cluste
     web, db_0, db_1 = pods.address("web"), _ip(pods, "db-0"), _ip(pods, "db-1")
 
     def answers(name: str, kind: str, wanted: set[str]) -> None:
-        until(f"{name} is {wanted}", lambda: look_up(cluster, name, kind), holds=lambda found: found >= wanted)
+        until(f"{name} is {wanted}", lambda: look_up(cluster, name, kind), holds=lambda answer: answer >= wanted)
 
     answers(f"web.{KUBERNETES_NAMES}", "a", {web})
     answers(f"db.{KUBERNETES_NAMES}", "a", {db_0, db_1})
@@ -143,5 +143,5 @@ def test_a_pod_that_runs_once_can_reach_the_service_by_its_name_from_its_first_m
 ) -> None:
     script = f"nslookup -type=a web.{KUBERNETES_NAMES} | grep -q 'Address: {pods.address('web')}'"
     pods.create(pod("once", container(script), restartPolicy="Never"))
-    done = pods.pod_when("once", "has ended", lambda found: found["status"].get("phase") in ("Succeeded", "Failed"))
+    done = pods.pod_when("once", "has ended", lambda pod: pod["status"].get("phase") in ("Succeeded", "Failed"))
     assert done["status"]["phase"] == "Succeeded"

@@ -51,7 +51,7 @@ def test_the_node_that_announces_an_address_is_asked_for_it_and_answers(nodes: N
     until(
         "it is answered",
         lambda: nodes.ask_from_outside(vip, 80),
-        holds=lambda told: names(told) <= {"a", "c"},
+        holds=lambda answers: names(answers) <= {"a", "c"},
     )
     assert _known(nodes) == _mac(nodes.w1)
     assert names(nodes.w2.ask(vip, 80, count=10)) == {"a", "c"}, "nodes of the cluster translate it themselves"
@@ -61,7 +61,7 @@ def test_the_node_that_announces_an_address_is_asked_for_it_and_answers(nodes: N
 
 def test_an_address_that_moves_is_known_at_once_to_who_used_it(nodes: Nodes, vip: str) -> None:
     nodes.w1.outside([vip], [], True)
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda told: names(told) <= {"a", "c"})
+    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     assert _known(nodes) == _mac(nodes.w1)
     nodes.w1.outside([], [], True)
     nodes.w2.outside([vip], [], True)
@@ -73,7 +73,7 @@ def test_a_node_that_hears_no_master_gives_way_to_another_and_takes_it_back_only
     nodes: Nodes, vip: str
 ) -> None:
     nodes.w1.outside([vip], [], True)
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda told: names(told) <= {"a", "c"})
+    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     nodes.w1.outside([vip], [], False)
     _forget(nodes)
     assert names(nodes.ask_from_outside(vip, 80)) <= {"a", "c"}, "all masters may be down: it answers on"
@@ -91,7 +91,7 @@ def test_a_node_that_hears_no_master_gives_way_to_another_and_takes_it_back_only
 def test_a_node_that_starts_without_masters_asks_first_whether_another_has_the_address(nodes: Nodes, vip: str) -> None:
     nodes.w2.outside([vip], [], True)
     nodes.lab.outside(["ip", "neigh", "flush", "to", vip])
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda told: names(told) <= {"a", "c"})
+    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     nodes.w1.outside([vip], [], False)
     deadline = time.monotonic() + 2
     while time.monotonic() < deadline:
@@ -101,7 +101,7 @@ def test_a_node_that_starts_without_masters_asks_first_whether_another_has_the_a
     nodes.w1.outside([], [], False)
     _forget(nodes)
     nodes.w1.outside([vip], [], False)  # anew, and now nobody has it
-    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda told: names(told) <= {"a", "c"})
+    until("it is answered", lambda: nodes.ask_from_outside(vip, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     assert _known(nodes) == _mac(nodes.w1)
 
 
@@ -109,17 +109,17 @@ def test_a_health_check_port_tells_whether_the_node_has_endpoints(nodes: Nodes) 
     def check(endpoints: int) -> list[object]:
         return [HealthCheck(port=32_000, namespace="default", service="web", endpoints=endpoints)]
 
-    def told() -> list[str]:
+    def health_check() -> list[str]:
         ask = ["curl", "-s", "-w", "\n%{http_code}", f"http://{nodes.w1.node_ip}:32000/healthz"]
         return nodes.lab.outside(ask, check=False).splitlines()
 
     nodes.w1.outside([], check(2), True)
-    body, code = until("the port is open", told, holds=lambda lines: lines[-1:] != ["000"])
+    body, code = until("the port is open", health_check, holds=lambda lines: lines[-1:] != ["000"])
     assert code == "200"
     assert json.loads(body)["localEndpoints"] == 2
     nodes.w1.outside([], check(0), True)
-    body, code = until("it has none", told, holds=lambda lines: lines[-1:] != ["200"])
+    body, code = until("it has none", health_check, holds=lambda lines: lines[-1:] != ["200"])
     assert code == "503"
     assert json.loads(body)["service"] == {"namespace": "default", "name": "web"}
     nodes.w1.outside([], [], True)
-    until("the port is closed", told, holds=lambda lines: lines[-1:] == ["000"])
+    until("the port is closed", health_check, holds=lambda lines: lines[-1:] == ["000"])

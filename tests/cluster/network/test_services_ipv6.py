@@ -86,11 +86,11 @@ def test_an_address_is_announced_by_neighbour_discovery_and_moves(dual: Nodes) -
 
     serve(dual, "a", "c", external_ips=(VIP,))
     dual.w1.outside([VIP], [], True)
-    until("it is answered", lambda: dual.ask_from_outside(VIP, 80), holds=lambda told: names(told) <= {"a", "c"})
+    until("it is answered", lambda: dual.ask_from_outside(VIP, 80), holds=lambda answers: names(answers) <= {"a", "c"})
     assert known() == mac("w1")
     dual.w1.outside([VIP], [], False)
     dual.w2.outside([VIP], [], True)
-    until("its neighbours know", known, holds=lambda found: found == mac("w2"))
+    until("its neighbours know", known, holds=lambda known_mac: known_mac == mac("w2"))
     dual.lab.outside(["ip", "neigh", "flush", "to", VIP])
     assert names(dual.ask_from_outside(VIP, 80, count=5)) <= {"a", "c"}
     assert known() == mac("w2"), "the other one gave way"

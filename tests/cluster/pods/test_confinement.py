@@ -151,8 +151,8 @@ def test_a_pod_may_have_the_nodes_network_processes_and_ipc(
     assert text.splitlines()[0] == host.run(["hostname"]).stdout.strip()
     assert "10.1.1.1\tdb" in text and "podman" in text, "it sees the node's processes"
     assert host.run(["readlink", "/proc/self/ns/net"]).stdout.strip() in text
-    told = here.get("Pod", "on-host")["status"]
-    assert told["podIP"] == told["hostIP"] == host.ip
+    pod_status = here.get("Pod", "on-host")["status"]
+    assert pod_status["podIP"] == pod_status["hostIP"] == host.ip
     namespaces = [line.split(" -> ")[1] for line in text.splitlines() if "ipc ->" in line or "pid ->" in line]
     assert len(namespaces) == 4 and len(set(namespaces)) == 2, "its own are those of the node's first process"
 
@@ -164,9 +164,9 @@ def test_containers_see_each_others_processes_only_when_asked(said: dict[str, st
 
 @pytest.mark.conformance("Security Context, runAsUser=65534", "Security Context, test RunAsGroup at container level")
 def test_processes_have_the_user_and_groups_asked_for(said: dict[str, str]) -> None:
-    found = said["user"]
-    assert "uid=1000" in found and "gid=1001" in found
-    assert {"2000", "3000"} <= set(found.partition("groups=")[2].split()[0].replace("(", ",").split(","))
+    output = said["user"]
+    assert "uid=1000" in output and "gid=1001" in output
+    assert {"2000", "3000"} <= set(output.partition("groups=")[2].split()[0].replace("(", ",").split(","))
 
 
 def test_a_container_that_would_be_root_and_must_not_be_is_not_started(cluster: Cluster, here: Space) -> None:
@@ -174,7 +174,7 @@ def test_a_container_that_would_be_root_and_must_not_be_is_not_started(cluster: 
     held = here.pod_when(
         "rooted",
         "is held",
-        lambda found: state_of(found).get("waiting", {}).get("reason") == "CreateContainerConfigError",
+        lambda pod: state_of(pod).get("waiting", {}).get("reason") == "CreateContainerConfigError",
     )
     assert "would run as root" in state_of(held)["waiting"]["message"]
     here.delete("Pod", "rooted")
@@ -240,6 +240,6 @@ def test_a_container_is_stopped_with_its_own_signal(cluster: Cluster, here: Spac
 def test_an_apparmor_profile_that_cannot_be_had_holds_the_container_and_says_so(cluster: Cluster, here: Space) -> None:
     profile = {"appArmorProfile": {"type": "Localhost", "localhostProfile": "no-such-profile"}}
     here.create(pod("armored", container(securityContext=profile)))
-    held = here.pod_when("armored", "is held", lambda found: "apparmor" in str(state_of(found)).lower())
+    held = here.pod_when("armored", "is held", lambda pod: "apparmor" in str(state_of(pod)).lower())
     assert state_of(held)["waiting"]["reason"] in ("CreateContainerConfigError", "CreateContainerError")
     here.delete("Pod", "armored")

@@ -84,11 +84,11 @@ def test_a_pod_gets_the_device_file_and_the_cdi_device_that_it_asks_for(cluster:
 def test_the_scheduler_counts_devices_and_a_pod_waits_for_one(cluster: Cluster, here: Space) -> None:
     offered(cluster, gadget="2")
     here.create(pod("has-both", asks("sleep 60", gadget=2)))
-    here.pod_when("has-both", "runs", lambda found: found["status"].get("phase") == "Running")
+    here.pod_when("has-both", "runs", lambda pod: pod["status"].get("phase") == "Running")
     here.create(pod("waits", asks("echo gadget $GADGET", gadget=1), restartPolicy="Never"))
 
-    def told_why(found: Object) -> bool:
-        conditions = found["status"].get("conditions", [])
+    def told_why(pod: Object) -> bool:
+        conditions = pod["status"].get("conditions", [])
         return any("Insufficient example.com/gadget" in (each.get("message") or "") for each in conditions)
 
     here.pod_when("waits", "is told why", told_why)

@@ -67,9 +67,9 @@ def test_a_sidecar_that_crashes_is_started_again_and_its_readiness_is_the_pods(c
     proxy = container(script, name="proxy", volumeMounts=AT_BOOK, restartPolicy="Always", readinessProbe=fit)
     here.create(pod("crashing", initContainers=[proxy], volumes=[volume], restartPolicy="Never"))
     ready = here.pod_when("crashing", "is ready", is_ready)
-    (told,) = ready["status"]["initContainerStatuses"]
-    assert (told["restartCount"], told["ready"], told["started"]) == (1, True, True)
-    assert told["lastState"]["terminated"]["exitCode"] == 3
+    (status,) = ready["status"]["initContainerStatuses"]
+    assert (status["restartCount"], status["ready"], status["started"]) == (1, True, True)
+    assert status["lastState"]["terminated"]["exitCode"] == 3
     here.delete("Pod", "crashing")
 
 

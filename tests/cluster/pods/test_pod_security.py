@@ -34,7 +34,7 @@ def test_only_what_is_safe_comes_in_and_runs(cluster: Cluster, guarded: Space) -
         with pytest.raises(Refused, match='violates PodSecurity "restricted:latest"'):
             guarded.create(pod("unsafe", **spec))
     guarded.create(pod("safe", container("id -u; sleep 60", securityContext=SAFE)))
-    guarded.pod_when("safe", "runs", lambda found: found["status"].get("phase") == "Running")
+    guarded.pod_when("safe", "runs", lambda pod: pod["status"].get("phase") == "Running")
     assert cluster.kubectl("logs", "-n", guarded.name, "safe") == "1000\n"
 
 

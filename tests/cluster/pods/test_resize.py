@@ -19,9 +19,9 @@ def size(cpu: str, memory: str) -> dict[str, Any]:
     return {"requests": {"cpu": cpu, "memory": memory}, "limits": {"cpu": cpu, "memory": memory}}
 
 
-def status_of(found: Object) -> dict[str, Any]:
-    told: dict[str, Any] = found["status"]["containerStatuses"][0]
-    return told
+def status_of(pod: Object) -> dict[str, Any]:
+    status: dict[str, Any] = pod["status"]["containerStatuses"][0]
+    return status
 
 
 def resize(cluster: Cluster, here: Space, name: str, cpu: str, memory: str) -> None:
@@ -31,13 +31,13 @@ def resize(cluster: Cluster, here: Space, name: str, cpu: str, memory: str) -> N
 
 def has(cpu: str, memory: str) -> Any:
     """For the pod whose container really has so much."""
-    return lambda found: is_ready(found) and status_of(found).get("resources") == size(cpu, memory)
+    return lambda pod: is_ready(pod) and status_of(pod).get("resources") == size(cpu, memory)
 
 
-def in_kernel(cluster: Cluster, found: Object) -> tuple[int, int]:
+def in_kernel(cluster: Cluster, pod: Object) -> tuple[int, int]:
     """(memory limit in bytes, CPU quota in thousandths of a second per second) of the pod's container."""
-    host = next(each for each in cluster.workers if each.name == found["spec"]["nodeName"])
-    identity = status_of(found)["containerID"].removeprefix("podman://")
+    host = next(each for each in cluster.workers if each.name == pod["spec"]["nodeName"])
+    identity = status_of(pod)["containerID"].removeprefix("podman://")
     pid = host.run(["podman", "inspect", identity, "--format", "{{.State.Pid}}"]).stdout.strip()
     script = (
         f"for line in $(cat /proc/{pid}/cgroup); do path=${{line##*:}}; case $line in"
@@ -75,10 +75,10 @@ def test_a_resource_may_need_a_restart_and_a_wish_too_large_is_told(cluster: Clu
     assert status_of(again)["restartCount"] == 1 and in_kernel(cluster, again)[0] == 64 * MIB
     resize(cluster, here, "restarts", "500", "64Mi")
 
-    def told(found: Object) -> bool:
-        waits = [each for each in found["status"]["conditions"] if each["type"] == "PodResizePending"]
+    def is_infeasible(pod: Object) -> bool:
+        waits = [each for each in pod["status"]["conditions"] if each["type"] == "PodResizePending"]
         return bool(waits) and waits[0]["reason"] == "Infeasible"
 
-    held = here.pod_when("restarts", "is told that it cannot be", told)
+    held = here.pod_when("restarts", "is told that it cannot be", is_infeasible)
     assert status_of(held)["resources"] == size("20m", "64Mi")
     here.delete("Pod", "restarts")

@@ -14,9 +14,9 @@ def has_ended(pod: Object) -> bool:
 
 def state_of(pod: Object, name: str = "main") -> dict[str, Any]:
     """Of the container of this name; {} before the node has said anything of it."""
-    told = [*pod["status"].get("containerStatuses", []), *pod["status"].get("initContainerStatuses", [])]
-    found: dict[str, Any] = next((each["state"] for each in told if each["name"] == name), {})
-    return found
+    statuses = [*pod["status"].get("containerStatuses", []), *pod["status"].get("initContainerStatuses", [])]
+    state: dict[str, Any] = next((each["state"] for each in statuses if each["name"] == name), {})
+    return state
 
 
 def output(cluster: Cluster, here: Space, name: str, container: str = "main", *, ends_well: bool = True) -> str:

@@ -37,7 +37,7 @@ def set_nodes(cluster: Cluster) -> Iterator[SetNodes]:
 
     yield put
     put(evictionPressureTransitionPeriod="1s")  # by default a pressure lasts minutes, and the next test wants pods
-    until("no node is under pressure", lambda: _pressures(cluster), holds=lambda found: not found, seconds=60)
+    until("no node is under pressure", lambda: _pressures(cluster), holds=lambda pressures: not pressures, seconds=60)
     remove(cluster)
 
 

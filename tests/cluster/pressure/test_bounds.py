@@ -16,8 +16,8 @@ BOMB = "bomb() { bomb | bomb & }; sleep 1; bomb; sleep 1000"
 PIDS_LIMIT = 64
 
 
-def statuses(found: Object) -> dict[str, dict[str, Any]]:
-    return {each["name"]: each for each in found["status"].get("containerStatuses", [])}
+def statuses(pod: Object) -> dict[str, dict[str, Any]]:
+    return {each["name"]: each for each in pod["status"].get("containerStatuses", [])}
 
 
 def gone(here: Space, *names: str) -> None:
@@ -26,11 +26,11 @@ def gone(here: Space, *names: str) -> None:
     def left() -> set[str]:
         return {each["metadata"]["name"] for each in here.objects("Pod")} & set(names)
 
-    until(f"{', '.join(names)} are gone", left, holds=lambda found: not found)
+    until(f"{', '.join(names)} are gone", left, holds=lambda remaining: not remaining)
 
 
-def restarts(found: Object) -> list[int]:
-    return [each["restartCount"] for each in statuses(found).values()]
+def restarts(pod: Object) -> list[int]:
+    return [each["restartCount"] for each in statuses(pod).values()]
 
 
 def test_every_container_that_dies_of_its_memory_is_told_as_such(cluster: Cluster, here: Space) -> None:
@@ -38,7 +38,7 @@ def test_every_container_that_dies_of_its_memory_is_told_as_such(cluster: Cluste
     greedy = [container("exec tail /dev/zero", name=f"g{index}", resources=limits) for index in range(6)]
     here.create(pod("greedy", *greedy, restartPolicy="Never", nodeName="w1"), pod("calm", nodeName="w1"))
     here.pod_when("calm", "runs", is_live)
-    done = here.pod_when("greedy", "has ended", lambda found: found["status"]["phase"] == "Failed")
+    done = here.pod_when("greedy", "has ended", lambda pod: pod["status"]["phase"] == "Failed")
     ends = {name: each["state"]["terminated"] for name, each in statuses(done).items()}
     assert {(end["reason"], end["exitCode"]) for end in ends.values()} == {("OOMKilled", 137)} and len(ends) == 6
     assert restarts(here.get("Pod", "calm")) == [0]
@@ -77,10 +77,10 @@ def test_a_fork_bomb_is_held_by_its_own_bound_and_nobody_else_notices(
 def _processes(here: Space, cluster: Cluster) -> int:
     """Of the bomb's container, as the kernel counts them."""
     w1 = cluster.lab["w1"]
-    found = [each for each in containers.running(w1, here.get("Pod", "bomb")) if each.name == "main"]
-    if not found:
+    running = [each for each in containers.running(w1, here.get("Pod", "bomb")) if each.name == "main"]
+    if not running:
         return 0
-    for line in w1.run(["cat", f"/proc/{found[0].pid}/cgroup"]).stdout.splitlines():
+    for line in w1.run(["cat", f"/proc/{running[0].pid}/cgroup"]).stdout.splitlines():
         number, names, path = line.split(":", 2)
         if "pids" in names.split(",") or (number == "0" and not names and Path("/sys/fs/cgroup/cgroup.procs").exists()):
             root = "/sys/fs/cgroup/pids" if names else "/sys/fs/cgroup"
@@ -88,9 +88,9 @@ def _processes(here: Space, cluster: Cluster) -> int:
     raise AssertionError("the container is in no control group for pids")
 
 
-def _log_kilobytes(cluster: Cluster, host: str, found: Object) -> int:
+def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
     """What the logs of the pod's containers take on the disk; files that are linked twice count once."""
-    ids = [each["containerID"].removeprefix("podman://") for each in found["status"]["containerStatuses"]]
+    ids = [each["containerID"].removeprefix("podman://") for each in pod["status"]["containerStatuses"]]
     folders = " ".join(f"/var/lib/containers/storage/overlay-containers/{each}/userdata/ctr.log*" for each in ids)
     listed = cluster.lab[host].run(["sh", "-c", f"du -kc {folders} | tail -n 1"]).stdout
     return int(listed.split()[0])
@@ -120,9 +120,9 @@ def test_a_flood_of_log_lines_takes_no_more_room_than_its_files_may(
         holds=lambda kilobytes: kilobytes <= 4 * 1024 + 64,
     )
     *numbers, last = cluster.kubectl("logs", "-n", here.name, "flood").splitlines()
-    found = [int(number) for number in numbers]
-    assert found == sorted(set(found)) and len(found) > 10_000, "in order, each once"
-    assert (found[-1], last) == (4_000_000, "done")
+    line_numbers = [int(number) for number in numbers]
+    assert line_numbers == sorted(set(line_numbers)) and len(line_numbers) > 10_000, "in order, each once"
+    assert (line_numbers[-1], last) == (4_000_000, "done")
     assert restarts(here.get("Pod", "calm")) == [0]
     for name in ("flood", "calm"):
         here.delete("Pod", name)
@@ -138,11 +138,11 @@ def test_logs_are_whole_over_rotations_for_readers_followers_and_after_a_restart
     volumes = [{"name": "scratch", "emptyDir": {}}]
     mounts = [{"name": "scratch", "mountPath": "/scratch"}]
     here.create(pod("talker", container(script, volumeMounts=mounts), nodeName="w1", volumes=volumes))
-    here.pod_when("talker", "has started", lambda found: "running" in statuses(found).get("main", {}).get("state", {}))
+    here.pod_when("talker", "has started", lambda pod: "running" in statuses(pod).get("main", {}).get("state", {}))
     everything = [str(number) for number in range(1, steps * 5000 + 1)]
     followed = cluster.kubectl("logs", "-n", here.name, "-f", "talker").splitlines()
     assert followed == everything
-    here.pod_when("talker", "was restarted", lambda found: restarts(found) == [1] and is_live(found))
+    here.pod_when("talker", "was restarted", lambda pod: restarts(pod) == [1] and is_live(pod))
     assert cluster.kubectl("logs", "-n", here.name, "--previous", "talker").splitlines() == everything
     assert (
         cluster.kubectl("logs", "-n", here.name, "--previous", "--tail=30000", "talker").splitlines()

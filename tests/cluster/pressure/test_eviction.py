@@ -25,16 +25,16 @@ AT_SCRATCH = [{"name": "scratch", "mountPath": "/scratch"}]
 
 
 def condition(cluster: Cluster, node: str, name: str) -> str:
-    told = cluster.api.get(f"{NODES}/{node}")["status"]["conditions"]
-    return next((each["status"] for each in told if each["type"] == name), "")
+    conditions = cluster.api.get(f"{NODES}/{node}")["status"]["conditions"]
+    return next((each["status"] for each in conditions if each["type"] == name), "")
 
 
 def taints(cluster: Cluster, node: str) -> set[str]:
     return {each["key"] for each in cluster.api.get(f"{NODES}/{node}")["spec"].get("taints", [])}
 
 
-def failed(found: Object) -> bool:
-    return bool(found["status"]["phase"] == "Failed")
+def failed(pod: Object) -> bool:
+    return bool(pod["status"]["phase"] == "Failed")
 
 
 def test_memory_pressure_ends_the_pod_beyond_its_request_and_keeps_new_ones_off(
@@ -55,20 +55,20 @@ def test_memory_pressure_ends_the_pod_beyond_its_request_and_keeps_new_ones_off(
         assert ended["status"]["reason"] == "Evicted"
         assert "The node was low on resource: memory." in ended["status"]["message"]
         assert "Container main was using" in ended["status"]["message"]
-        until("w1 says so", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda told: told == "True")
+        until("w1 says so", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda status: status == "True")
         key = "node.kubernetes.io/memory-pressure"
-        until("it is tainted", lambda: taints(cluster, "w1"), holds=lambda found: key in found)
+        until("it is tainted", lambda: taints(cluster, "w1"), holds=lambda keys: key in keys)
         here.create(pod("effortless", nodeName="w1"))
         turned_away = here.pod_when("effortless", "is turned away", failed)
         assert turned_away["status"]["message"] == "Pod was rejected: The node had condition: [MemoryPressure]."
-        until("it passes", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda told: told == "False")
-        until("the taint goes", lambda: taints(cluster, "w1"), holds=lambda found: key not in found)
+        until("it passes", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda status: status == "False")
+        until("the taint goes", lambda: taints(cluster, "w1"), holds=lambda keys: key not in keys)
         left = w1.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout
         assert ended["metadata"]["uid"] not in left, "nothing of it stays"
     until("an event tells", lambda: here.events("greedy"), holds=lambda reasons: "Evicted" in reasons)
     for name in ("modest", "critical"):
-        found = here.get("Pod", name)
-        assert is_live(found) and found["status"]["containerStatuses"][0]["restartCount"] == 0
+        survivor = here.get("Pod", name)
+        assert is_live(survivor) and survivor["status"]["containerStatuses"][0]["restartCount"] == 0
     for name in ("modest", "critical", "greedy", "effortless"):
         here.delete("Pod", name)
 
@@ -82,10 +82,14 @@ def test_a_soft_threshold_of_processes_taints_and_ends_nobody_before_its_time(
     set_nodes(**soft, evictionPressureTransitionPeriod="1s")
     key = "node.kubernetes.io/pid-pressure"
     for node in ("w1", "w2"):
-        until("the node says so", lambda: condition(cluster, node, "PIDPressure"), holds=lambda told: told == "True")  # noqa: B023
-        until("it is tainted", lambda: taints(cluster, node), holds=lambda found: key in found)  # noqa: B023
+        until(
+            "the node says so",
+            lambda: condition(cluster, node, "PIDPressure"),  # noqa: B023
+            holds=lambda status: status == "True",
+        )
+        until("it is tainted", lambda: taints(cluster, node), holds=lambda keys: key in keys)  # noqa: B023
     here.create(pod("nowhere"))
-    here.pod_when("nowhere", "finds no node", lambda found: "pid-pressure" in str(found["status"].get("conditions")))
+    here.pod_when("nowhere", "finds no node", lambda pod: "pid-pressure" in str(pod["status"].get("conditions")))
     set_nodes(evictionPressureTransitionPeriod="1s")
     here.pod_when("nowhere", "runs when it has passed", is_live)
     assert is_live(here.get("Pod", "was-there"))
@@ -124,14 +128,14 @@ def test_a_full_disk_ends_the_pod_that_wrote_most_and_takes_pods_soon_after(
     ended = here.pod_when("untidy", "is evicted", failed)
     assert ended["status"]["reason"] == "Evicted"
     assert "The node was low on resource: ephemeral-storage." in ended["status"]["message"]
-    until("w2 says so", lambda: condition(cluster, "w2", "DiskPressure"), holds=lambda told: told == "True")
+    until("w2 says so", lambda: condition(cluster, "w2", "DiskPressure"), holds=lambda status: status == "True")
     until(
         "its files are gone",
         lambda: small_disk.run(["ls", f"{STATE}/pods"]).stdout,
         holds=lambda listed: ended["metadata"]["uid"] not in listed,
     )
     here.create(pod("next", nodeSelector={"kubernetes.io/hostname": "w2"}))
-    here.pod_when("next", "waits", lambda found: "disk-pressure" in str(found["status"].get("conditions")))
+    here.pod_when("next", "waits", lambda pod: "disk-pressure" in str(pod["status"].get("conditions")))
     assert "w2 had more free disk space" in cluster.cli("why", "next", "-n", here.name)
     here.pod_when("next", "runs within a minute", is_live, seconds=60)
     assert is_live(here.get("Pod", "tidy"))

@@ -19,17 +19,17 @@ MOUNTS = [{"name": "scratch", "mountPath": "/scratch"}]
 KEEPS = "trap 'exit 0' TERM; echo $(cat /scratch/lives | wc -l) >>/scratch/lives; while true; do sleep 0.1; done"
 
 
-def restarts(found: Object) -> list[int]:
-    return [each["restartCount"] for each in found["status"]["containerStatuses"]]
+def restarts(pod: Object) -> list[int]:
+    return [each["restartCount"] for each in pod["status"]["containerStatuses"]]
 
 
 def runs_again(here: Space, name: str, lives: int) -> Object:
     """The pod, when each of its containers was started again so many times and it is ready."""
 
     def life() -> tuple[bool, list[int], str]:
-        found = here.get("Pod", name)
-        told = [event["message"] for event in here.objects("Event") if event["involvedObject"]["name"] == name]
-        return is_live(found), restarts(found), f"{found['status']} {told}"
+        pod = here.get("Pod", name)
+        messages = [event["message"] for event in here.objects("Event") if event["involvedObject"]["name"] == name]
+        return is_live(pod), restarts(pod), f"{pod['status']} {messages}"
 
     until(f"{name} runs again", life, holds=lambda seen: seen[:2] == (True, [lives]), seconds=30)
     return here.get("Pod", name)
@@ -47,8 +47,8 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
         pod("dns", container(KEEPS, volumeMounts=MOUNTS), priorityClassName="system-node-critical", **common),
     )
     before = {name: here.pod_when(name, "runs", is_live) for name in ("web", "dns")}
-    told = w1.run([ORCHESTR8, "worker", "stop", "--shutdown"]).stdout
-    assert "its pods as well" in told
+    output = w1.run([ORCHESTR8, "worker", "stop", "--shutdown"]).stdout
+    assert "its pods as well" in output
     assert containers.running(w1) == set()
     cluster.processes.pop("w1-worker").wait(timeout=10)
     node = cluster.api.get(f"{NODES}/w1")
@@ -67,8 +67,8 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
     for name, old in before.items():
         now = runs_again(here, name, 1)
         assert now["metadata"]["uid"] == old["metadata"]["uid"] and now["status"]["podIP"] == old["status"]["podIP"]
-        told = cluster.kubectl("exec", "-n", here.name, name, "-c", "main", "--", "cat", "/scratch/lives")
-        assert len(told.splitlines()) >= 2, "the volume holds what the life before the boot wrote"
+        output = cluster.kubectl("exec", "-n", here.name, name, "-c", "main", "--", "cat", "/scratch/lives")
+        assert len(output.splitlines()) >= 2, "the volume holds what the life before the boot wrote"
     until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=lambda n: _ready(n))
     # A power cut instead of a shutdown: the same.
     w1.power_off()

@@ -22,7 +22,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
     wanted = {"spins": {"busy", "idle"}, "rests": {"main"}}
     for master in cluster.masters:
         api = cluster.api.at(master.ip)
-        found = until(
+        metrics = until(
             f"{master.name} knows what both pods use",
             lambda api=api: api.items(f"{METRICS}/namespaces/{here.name}/pods"),  # type: ignore[misc]
             holds=lambda items: (
@@ -31,7 +31,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
             ),
             seconds=60,
         )
-        assert all(c["usage"]["memory"] != "0Ki" for each in found for c in each["containers"])
+        assert all(c["usage"]["memory"] != "0Ki" for each in metrics for c in each["containers"])
         assert {each["metadata"]["name"] for each in api.items(f"{METRICS}/nodes")} == {"w1", "w2"}
     until(
         "the busy one is seen to use its tenth of a processor",
@@ -45,8 +45,8 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
     assert {line.split()[0] for line in nodes[1:]} == {"w1", "w2"} and "<unknown>" not in "".join(nodes)
     assert "rests" in cluster.kubectl("top", "pods", "-A")
     assert "rests" in cluster.cli("top", "pods", "-n", here.name) and "w1" in cluster.cli("top", "nodes")
-    told = cluster.cli("describe", "node", "w1")
-    assert re.search(r"Used now: +cpu \d+m of \d+m", told) and "Requested:" in told
+    output = cluster.cli("describe", "node", "w1")
+    assert re.search(r"Used now: +cpu \d+m of \d+m", output) and "Requested:" in output
     assert re.search(r"^w1 +Ready.* \d+m \(\d+%\)", cluster.cli("status"), re.MULTILINE)
     for name in ("spins", "rests"):
         here.delete("Pod", name)

@@ -105,9 +105,9 @@ async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
         case "names":
             with trio.fail_after(_WRITE_SECONDS):
                 await store.read_barrier()
-            found = store.view().stored_list("ConfigMap")
+            config_maps = store.view().stored_list("ConfigMap")
             return {
-                "names": {each.key.name: each.revision for each in found},
+                "names": {each.key.name: each.revision for each in config_maps},
                 "digest": store.digest(),
                 "index": store.status().applied_index,
             }

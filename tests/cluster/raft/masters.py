@@ -163,10 +163,10 @@ class Masters:
         """
         answers = self.held()
         for answer in answers:
-            found = answer["names"]
-            missing = [name for name in acknowledged if name not in found]
+            revisions = answer["names"]
+            missing = [name for name in acknowledged if name not in revisions]
             assert not missing, f"{len(missing)} of {len(acknowledged)} acknowledged writes are lost: {missing[:5]}"
-            moved = [name for name, revision in acknowledged.items() if found[name] != revision]
+            moved = [name for name, revision in acknowledged.items() if revisions[name] != revision]
             assert not moved, f"at another revision than was acknowledged: {moved[:5]}"
         assert len({answer["digest"] for answer in answers}) == 1
 

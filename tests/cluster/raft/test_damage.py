@@ -49,8 +49,8 @@ def _recover(folder: Path) -> tuple[RecoveredMaster, list[str]]:
             return await recover(disk, "m1", members.founding_members(_FOUNDERS))
 
     with structlog.testing.capture_logs() as logs:
-        found = trio.run(start)
-    return found, [line["event"] for line in logs]
+        recovered = trio.run(start)
+    return recovered, [line["event"] for line in logs]
 
 
 Harm = Callable[[bytes, int], bytes]
@@ -84,8 +84,8 @@ def test_the_last_record_is_cut_off_wherever_it_is_harmed_and_nothing_before_it(
         if harmed == content:
             continue
         file.write_bytes(harmed)
-        found, logged = _recover(folder)
-        assert found.journal.last_index == whole.journal.last_index
+        recovered, logged = _recover(folder)
+        assert recovered.journal.last_index == whole.journal.last_index
         assert file.read_bytes() == content[:begin]
         assert logged == ([_CUT] if len(harmed) > begin else [])
 
@@ -133,19 +133,19 @@ def test_a_name_that_is_harmed_at_any_byte_is_refused(written: Path, tmp_path: P
 
 def _write_snapshot(folder: Path) -> str:
     """Write a snapshot of the state that the journal there makes."""
-    found, _ = _recover(folder)
-    log = found.journal
+    recovered, _ = _recover(folder)
+    log = recovered.journal
     for place in range(log.base_index + 1, log.last_index + 1):
         command = log[place - log.base_index][0]
         if command[:1] == b"\0":
-            found.state.apply(command[1:])
+            recovered.state.apply(command[1:])
     term = log.term_at(log.last_index)
     assert term is not None
-    head = snapshot.SnapshotHead(log.last_index, term, found.founding.members)
+    head = snapshot.SnapshotHead(log.last_index, term, recovered.founding.members)
 
     async def write() -> None:
         async with FolderDisk(folder) as disk:
-            await disk.replace(head.name, snapshot.encode(head, found.state.dump()))
+            await disk.replace(head.name, snapshot.encode(head, recovered.state.dump()))
 
     trio.run(write)
     return head.name

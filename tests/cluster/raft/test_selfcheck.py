@@ -34,5 +34,5 @@ def test_a_master_with_another_state_stops_and_comes_back_with_the_majoritys(
         wait_for(agree, 30.0)
         assert len(odd.ask("names")["names"]) == 50
         wait_for(lambda: "m3" in cluster.leader().ask("status")["voters"], 30.0)
-        found = cluster.leader().ask("status")["audit"]
-        assert found is not None
+        audit = cluster.leader().ask("status")["audit"]
+        assert audit is not None

@@ -23,9 +23,9 @@ def forwarding(
     with program.running("port-forward", *words, env=env) as process:
         assert process.stdout is not None
         line = process.stdout.readline()
-        found = _FORWARDING.match(line)
-        assert found, f"{line!r} is no forwarding: {process.stderr and process.stderr.read()}"
-        yield int(found[1]), process
+        match = _FORWARDING.match(line)
+        assert match, f"{line!r} is no forwarding: {process.stderr and process.stderr.read()}"
+        yield int(match[1]), process
 
 
 def page(port: int, path: str = "/") -> bytes:

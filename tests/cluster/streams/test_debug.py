@@ -21,8 +21,8 @@ def test_an_ephemeral_container_sees_its_targets_processes_and_never_runs_again(
     start(kubectl, "p", f"{RUNS} # the target")
     program = kubectl if name == "kubectl" else cli
     words = ("debug", "-i", "p", f"--image={IMAGE}", "--target=main", "-c", "look", "--", "sh")
-    told = program(*words, stdin=_LOOK + "\nexit 5\n").stdout
-    assert "# the target" in told and "looked" in told
+    output = program(*words, stdin=_LOOK + "\nexit 5\n").stdout
+    assert "# the target" in output and "looked" in output
     kubectl("wait", "--for=jsonpath={.status.ephemeralContainerStatuses[0].state.terminated.exitCode}=5", "pod/p")
     status = json.loads(kubectl.out("get", "pod", "p", "-o", "json"))["status"]
     assert status["phase"] == "Running" and status["ephemeralContainerStatuses"][0]["restartCount"] == 0

@@ -39,9 +39,19 @@ def test_a_client_that_is_killed_takes_its_commands_along(cluster: Cluster, kube
     words = (("-i", "p", "--", "cat", "-"), ("p", "--", "sleep", "4321"))
     with kubectl.running("exec", *words[0]), kubectl.running("exec", *words[1]):
         until("both run", lambda: commands(host, "sleep 4321") and commands(host, "cat -"), holds=bool)
-    until("their processes are gone", lambda: commands(host, "sleep 4321"), holds=lambda found: not found, seconds=30)
-    until("cat is gone", lambda: commands(host, "cat -"), holds=lambda found: not found, seconds=GONE_SECONDS)
-    until("no session is left", lambda: sessions(host, pod), holds=lambda found: not found, seconds=GONE_SECONDS)
+    until(
+        "their processes are gone",
+        lambda: commands(host, "sleep 4321"),
+        holds=lambda processes: not processes,
+        seconds=30,
+    )
+    until("cat is gone", lambda: commands(host, "cat -"), holds=lambda processes: not processes, seconds=GONE_SECONDS)
+    until(
+        "no session is left",
+        lambda: sessions(host, pod),
+        holds=lambda session_ids: not session_ids,
+        seconds=GONE_SECONDS,
+    )
 
 
 def test_a_deleted_pod_ends_what_runs_in_it(cluster: Cluster, kubectl: Program) -> None:

@@ -96,8 +96,8 @@ def test_our_own_verb_does_the_same(cli: Program, kubectl: Program) -> None:
     check(cli)
     with forwarding(cli, "svc/s", ":80") as (port, _):
         assert page(port) == b"hello\n"
-    told = cli("port-forward", "svc/s", "81", code=1).stderr
-    assert "service s has no port 81" in told
+    stderr = cli("port-forward", "svc/s", "81", code=1).stderr
+    assert "service s has no port 81" in stderr
 
 
 def test_a_port_where_nobody_listens_is_told(kubectl: Program, cli: Program) -> None:

@@ -48,8 +48,8 @@ def test_what_a_pod_serves_is_read_through_any_master(cluster: Cluster, kubectl:
     here = f"/api/v1/namespaces/{kubectl.namespace}"
     for master in cluster.masters:  # the pod's worker is connected to one of them
         for where in (f"{here}/pods/web/proxy", f"{here}/services/web:80/proxy"):
-            told = kubectl.out(f"--server=https://{master.ip}:6443", "get", "--raw", f"{where}/")
-            assert told == f'<a href="{where}/big">big</a>'
+            html = kubectl.out(f"--server=https://{master.ip}:6443", "get", "--raw", f"{where}/")
+            assert html == f'<a href="{where}/big">big</a>'
 
     with config.new_client_from_config(str(kubectl.kubeconfig)) as api:
         core = client.CoreV1Api(api)
@@ -58,9 +58,9 @@ def test_what_a_pod_serves_is_read_through_any_master(cluster: Cluster, kubectl:
 
     with kubectl.running("proxy", "--port=0") as process:
         assert process.stdout is not None
-        found = PROXY.match(process.stdout.readline())
-        assert found
-        assert hashlib.sha256(page(int(found[1]), f"{here}/pods/web/proxy/big")).hexdigest() == wanted
+        match = PROXY.match(process.stdout.readline())
+        assert match
+        assert hashlib.sha256(page(int(match[1]), f"{here}/pods/web/proxy/big")).hexdigest() == wanted
 
     refused = kubectl("get", "--raw", f"{here}/pods/web:9090/proxy/", code=1).stderr
     assert "Connection refused" in refused

@@ -22,9 +22,9 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 
 @pytest.fixture
 def api(kubectl: Program) -> Iterator[Any]:
-    with config.new_client_from_config(str(kubectl.kubeconfig)) as found:
-        yield found
-    del found
+    with config.new_client_from_config(str(kubectl.kubeconfig)) as api_client:
+        yield api_client
+    del api_client
     gc.collect()
 
 

@@ -46,8 +46,8 @@ def runs(here: Space, name: str) -> Object:
     return here.pod_when(name, "runs", is_live)
 
 
-def has_ended(found: Object) -> bool:
-    return found["status"].get("phase") in ("Succeeded", "Failed")
+def has_ended(pod: Object) -> bool:
+    return pod["status"].get("phase") in ("Succeeded", "Failed")
 
 
 def output(cluster: Cluster, here: Space, name: str) -> list[str]:
@@ -111,6 +111,6 @@ def event_when(here: Space, name: str, reason: str, words: str) -> None:
     until(
         f"an event {reason} about {name} says {words!r}",
         lambda: events(here, name, reason),
-        holds=lambda told: any(words in each for each in told),
+        holds=lambda events: any(words in each for each in events),
         seconds=30,
     )

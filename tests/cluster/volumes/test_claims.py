@@ -125,8 +125,8 @@ def test_a_claim_in_use_is_kept_and_one_with_retain_keeps_its_data(cluster: Clus
 
 def test_no_node_promises_more_than_its_disk_has(cluster: Cluster, here: Space) -> None:
     here.create(claim("huge", "900Ti"), user("waits", "huge"))
-    told = here.pod_when("waits", "is told why it waits", lambda p: p["status"].get("conditions"))
-    (condition,) = [each for each in told["status"]["conditions"] if each["type"] == "PodScheduled"]
+    waiting_pod = here.pod_when("waits", "is told why it waits", lambda p: p["status"].get("conditions"))
+    (condition,) = [each for each in waiting_pod["status"]["conditions"] if each["type"] == "PodScheduled"]
     assert "2 node(s) did not have enough free storage" in condition["message"]
     assert "disk 900Ti" in cluster.cli("why", "waits", "-n", here.name)
     here.delete("Pod", "waits")

@@ -72,7 +72,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     until(
         "the old folder is gone from the source",
         lambda: (folder_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
-        holds=lambda told: not told[0] and "orchestr8.io/left-on" not in told[1],
+        holds=lambda state: not state[0] and "orchestr8.io/left-on" not in state[1],
         seconds=20,
     )
     here.create(user("moved", "data", "cat /data/f; stat -c '%u %g %a' /data/d", restartPolicy="Never"))

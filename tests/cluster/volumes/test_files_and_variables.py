@@ -391,12 +391,12 @@ def test_names_of_variables_may_begin_with_digits_and_signs(said: dict[str, list
     "DownwardAPI, environment for name, namespace and ip",
 )
 def test_variables_tell_a_pod_of_itself_and_its_node(here: Space, said: dict[str, list[str]]) -> None:
-    found, told = here.get("Pod", "root"), variables(said["root"])
+    root_pod, environment = here.get("Pod", "root"), variables(said["root"])
     for part in ("metadata", "status"):
-        for name in (name for name in told if name.startswith(f"{part}.") and name != "status.hostIPs"):
-            assert told[name] == found[part][name.partition(".")[2]]
-    assert told["status.hostIPs"] == ",".join(each["ip"] for each in found["status"]["hostIPs"])
-    assert [told[of] for of in SIZED] == ["1250", "64", "250", "32"]
+        for name in (name for name in environment if name.startswith(f"{part}.") and name != "status.hostIPs"):
+            assert environment[name] == root_pod[part][name.partition(".")[2]]
+    assert environment["status.hostIPs"] == ",".join(each["ip"] for each in root_pod["status"]["hostIPs"])
+    assert [environment[of] for of in SIZED] == ["1250", "64", "250", "32"]
 
 
 @pytest.mark.conformance(
@@ -461,7 +461,7 @@ def test_files_come_change_and_go_with_their_objects(cluster: Cluster, here: Spa
         for where in ("plain", "projected")
         for part, text in (("labels", 'app="follows" new="yes"'), ("annotations", 'new="yes"'))
     }
-    until("the files say what the objects say", seen, holds=lambda found: found == wanted, seconds=60)
+    until("the files say what the objects say", seen, holds=lambda contents: contents == wanted, seconds=60)
     ended(here, "follows")
 
 
@@ -472,7 +472,7 @@ def test_a_pod_with_an_impossible_sub_path_runs_once_it_is_mended(cluster: Clust
     made = pod("mended", main, volumes=[{"name": "scratch", "emptyDir": {}}])
     made["metadata"]["annotations"] = {"where": "/absolute"}
     here.create(made)
-    here.pod_when("mended", "is held", lambda found: "CreateContainerConfigError" in str(found["status"]))
+    here.pod_when("mended", "is held", lambda pod: "CreateContainerConfigError" in str(pod["status"]))
     here.patch("Pod", "mended", {"metadata": {"annotations": {"where": "folder"}}})
     runs(here, "mended")
     ended(here, "mended")

@@ -133,7 +133,7 @@ def test_files_follow_their_objects_and_are_never_a_mixture(cluster: Cluster, he
         lambda: inside(
             cluster, here, "watches", "cat /conf/a /key/word /self/l 2>/dev/null | tr '\\n' ' '", check=False
         ),
-        holds=lambda told: told.split() == ["5newtold"],
+        holds=lambda output: output.split() == ["5newtold"],
         seconds=20,
     )
     assert inside(cluster, here, "watches", "stat -Lc %a /key/word; ls /seen") == "400"
@@ -144,9 +144,9 @@ def test_a_folder_that_outgrows_its_limit_evicts_the_pod(cluster: Cluster, here:
     fill = "dd if=/dev/zero of=/scratch/big bs=1M count=8 2>/dev/null; " + FOR_EVER
     main = container(fill, volumeMounts=[mount("scratch", "/scratch")])
     here.create(pod("greedy", main, volumes=[{"name": "scratch", "emptyDir": {"sizeLimit": "2Mi"}}]))
-    found = here.pod_when("greedy", "is evicted", has_ended)
-    assert (found["status"]["phase"], found["status"]["reason"]) == ("Failed", "Evicted")
-    assert 'Usage of EmptyDir volume "scratch" exceeds the limit "2Mi"' in found["status"]["message"]
+    evicted = here.pod_when("greedy", "is evicted", has_ended)
+    assert (evicted["status"]["phase"], evicted["status"]["reason"]) == ("Failed", "Evicted")
+    assert 'Usage of EmptyDir volume "scratch" exceeds the limit "2Mi"' in evicted["status"]["message"]
     ended(here, "greedy")
 
 
@@ -211,9 +211,9 @@ def test_no_symlink_in_a_volume_leads_a_sub_path_out_of_it(cluster: Cluster, her
     assert output(cluster, here, "fine") == ["ok"]
     for name, path in (("evil-root", "root/etc"), ("evil-up", "up")):
         event_when(here, name, "Failed", f"subPath '{path}' leads out of its volume")
-        told = here.get("Pod", name)["status"]["containerStatuses"][0]
-        assert told["state"]["waiting"]["reason"] == "CreateContainerConfigError"
-        assert told["restartCount"] == 0
+        status = here.get("Pod", name)["status"]["containerStatuses"][0]
+        assert status["state"]["waiting"]["reason"] == "CreateContainerConfigError"
+        assert status["restartCount"] == 0
     ended(here, "evil-root", "evil-up", "fine")
 
 
@@ -277,7 +277,7 @@ def test_what_is_not_carried_out_is_refused_with_a_reason(cluster: Cluster, here
     wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [bundle]}}
     file = cluster.lab.folder / "refused.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", **wanted}))
-    told = cluster.lab.outside(
+    output = cluster.lab.outside(
         ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"kubectl create -n {here.name} -f {file} 2>&1; true"]
     )
-    assert "spec.volumes[0].projected.sources[0].clusterTrustBundle" in told and "not supported" in told
+    assert "spec.volumes[0].projected.sources[0].clusterTrustBundle" in output and "not supported" in output

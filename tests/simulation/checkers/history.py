@@ -44,12 +44,12 @@ class Op(msgspec.Struct, frozen=True, kw_only=True):
         what = {"read": "reads", "write": "writes", "cas": "writes", "delete": "deletes"}[self.kind]
         wants = "" if self.expected is None else f" if at {self.expected}"
         value = f" {self.value}" if self.value is not None else ""
-        found = {"ok": "refused" if self.revision == REFUSED else f"revision {self.revision}"}.get(
+        result = {"ok": "refused" if self.revision == REFUSED else f"revision {self.revision}"}.get(
             self.outcome, self.outcome
         )
         if self.kind == "read" and self.outcome == "ok":
-            found = f"revision {self.revision}" if self.revision else "nothing there"
-        return f"[{self.started:9.4f}, {self.ended:9.4f}] {self.client} {what} {self.key}{value}{wants}: {found}"
+            result = f"revision {self.revision}" if self.revision else "nothing there"
+        return f"[{self.started:9.4f}, {self.ended:9.4f}] {self.client} {what} {self.key}{value}{wants}: {result}"
 
 
 @dataclass(slots=True)
@@ -60,8 +60,8 @@ class Call:
 
     def ok(self, now: float, revision: int, value: str | None = None) -> None:
         """Report an answer; ``value`` is what a read found."""
-        found = self.op.value if self.op.kind != "read" else value
-        self.op = msgspec.structs.replace(self.op, ended=now, outcome="ok", revision=revision, value=found)
+        seen_value = self.op.value if self.op.kind != "read" else value
+        self.op = msgspec.structs.replace(self.op, ended=now, outcome="ok", revision=revision, value=seen_value)
 
     def refused(self, now: float) -> None:
         self.op = msgspec.structs.replace(self.op, ended=now, outcome="ok", revision=REFUSED)

@@ -107,15 +107,15 @@ class _Search:
     def __init__(self, history: Sequence[Op]) -> None:
         seen = {op.value: op.revision for op in history if op.kind == "read" and op.outcome == "ok"}
         # What surely was not applied tells nothing, nor does a read without an answer.
-        told = [op for op in history if op.outcome == "ok" or (op.outcome == "unknown" and op.kind != "read")]
-        told.sort(key=lambda op: (op.started, op.ended))
-        sure = [op.outcome == "ok" or (op.kind != "delete" and op.value in seen) for op in told]
+        ops = [op for op in history if op.outcome == "ok" or (op.outcome == "unknown" and op.kind != "read")]
+        ops.sort(key=lambda op: (op.started, op.ended))
+        sure = [op.outcome == "ok" or (op.kind != "delete" and op.value in seen) for op in ops]
         self.answered = [
             op if op.outcome == "ok" else msgspec.structs.replace(op, revision=seen[op.value])
-            for op, is_sure in zip(told, sure, strict=True)
+            for op, is_sure in zip(ops, sure, strict=True)
             if is_sure
         ]
-        self.ops = self.answered + [op for op, is_sure in zip(told, sure, strict=True) if not is_sure]
+        self.ops = self.answered + [op for op, is_sure in zip(ops, sure, strict=True) if not is_sure]
         self.all_answered = (1 << len(self.answered)) - 1
         self.alike: dict[tuple[str, int | None], list[int]] = defaultdict(list)
         for place, op in enumerate(self.ops[len(self.answered) :], start=len(self.answered)):
@@ -192,6 +192,6 @@ class _Search:
         left = [op for place, op in enumerate(self.answered) if not best >> place & 1]
         first = min(left, key=lambda op: op.ended)
         around = [op for op in self.ops if op.ended >= first.started - 0.5 and op.started <= first.ended][-40:]
-        found = f"{state.value} at revision {state.revision}" if state.value is not None else "nothing"
-        lines = [f"{first.key}: no order of the calls explains this one; the nearest holds {found} before it:"]
+        held = f"{state.value} at revision {state.revision}" if state.value is not None else "nothing"
+        lines = [f"{first.key}: no order of the calls explains this one; the nearest holds {held} before it:"]
         return "\n".join(lines + [f"  {'>' if op is first else ' '} {op}" for op in around])

@@ -43,7 +43,11 @@ async def no_name_twice(world: World) -> list[str]:
             name = sandbox.labels.get(LABEL_POD_NAME, "")
             if name.startswith(f"{ORDERED}-"):
                 running[name].add(f"{sandbox.pod_uid} on {worker.name}")
-    return [f"{name} runs as {' and as '.join(sorted(found))}" for name, found in running.items() if len(found) > 1]
+    return [
+        f"{name} runs as {' and as '.join(sorted(instances))}"
+        for name, instances in running.items()
+        if len(instances) > 1
+    ]
 
 
 async def no_address_twice(world: World) -> list[str]:

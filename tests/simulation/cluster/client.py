@@ -59,31 +59,31 @@ class Client:
 
     async def scale(self, name: str, replicas: int, kind: type[Workload] = Deployment) -> None:
         def change(deps: ApiDeps) -> Txn | None:
-            found = deps.store.view().get(kind, "default", name)
-            if found is None or found.spec.replicas == replicas:
+            workload = deps.store.view().get(kind, "default", name)
+            if workload is None or workload.spec.replicas == replicas:
                 return None
-            spec = msgspec.structs.replace(found.spec, replicas=replicas)
-            changed = msgspec.structs.replace(found, spec=spec)
-            changed = with_metadata(changed, generation=(found.metadata.generation or 0) + 1)
+            spec = msgspec.structs.replace(workload.spec, replicas=replicas)
+            changed = msgspec.structs.replace(workload, spec=spec)
+            changed = with_metadata(changed, generation=(workload.metadata.generation or 0) + 1)
             return self._put(changed)
 
         await self._until_done(change)
 
     async def set_image(self, name: str, image: str, kind: type[Workload] = Deployment) -> None:
         def change(deps: ApiDeps) -> Txn | None:
-            found = deps.store.view().get(kind, "default", name)
-            if found is None:
+            workload = deps.store.view().get(kind, "default", name)
+            if workload is None:
                 return None
-            pod = found.spec.template.spec
+            pod = workload.spec.template.spec
             assert pod is not None
             container = msgspec.structs.replace(pod.containers[0], image=image)
             if container == pod.containers[0]:
                 return None
             template = msgspec.structs.replace(
-                found.spec.template, spec=msgspec.structs.replace(pod, containers=(container,))
+                workload.spec.template, spec=msgspec.structs.replace(pod, containers=(container,))
             )
-            changed = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, template=template))
-            return self._put(with_metadata(changed, generation=(found.metadata.generation or 0) + 1))
+            changed = msgspec.structs.replace(workload, spec=msgspec.structs.replace(workload.spec, template=template))
+            return self._put(with_metadata(changed, generation=(workload.metadata.generation or 0) + 1))
 
         await self._until_done(change)
 

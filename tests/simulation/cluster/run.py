@@ -74,15 +74,15 @@ class _Masters:
 
     @property
     def stores(self) -> dict[str, ReplicatedStore]:
-        found = {name: master.deps.store for name, master in self._world.masters.items() if master.deps is not None}
-        return {name: store for name, store in found.items() if isinstance(store, ReplicatedStore)}
+        by_master = {name: master.deps.store for name, master in self._world.masters.items() if master.deps is not None}
+        return {name: store for name, store in by_master.items() if isinstance(store, ReplicatedStore)}
 
 
 async def _watch(world: World) -> None:
     while True:
-        found = await checks.no_pod_on_two_nodes(world) + await checks.no_name_twice(world)
-        found += await checks.no_pod_without_its_policy(world)
-        _raise(world, found + await checks.no_address_twice(world) + checks.masters_agree(world))
+        violations = await checks.no_pod_on_two_nodes(world) + await checks.no_name_twice(world)
+        violations += await checks.no_pod_without_its_policy(world)
+        _raise(world, violations + await checks.no_address_twice(world) + checks.masters_agree(world))
         await trio.sleep(_LOOK_SECONDS)
 
 

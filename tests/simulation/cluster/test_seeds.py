@@ -18,8 +18,8 @@ SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "12"))
 
 def test_clusters_come_through() -> None:
     all_found = parallel.Found()
-    for found in parallel.run_many("cluster", range(SEEDS), parallel.cores()):
-        all_found.add(found)
+    for findings in parallel.run_many("cluster", range(SEEDS), parallel.cores()):
+        all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures
     assert figures["writes answered"] >= 50 * SEEDS and figures["reads answered"] >= 20 * SEEDS, "too few calls"
@@ -35,6 +35,6 @@ def _life(seed: int, hash_seed: str) -> str:
     command = [sys.executable, "-m", "tests.simulation", "cluster", str(seed), "--story"]
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
     done = subprocess.run(command, env=environment, cwd=ROOT, check=True, capture_output=True, text=True)
-    told = done.stdout.splitlines()
-    assert len(told) > 50 and "trace" in told[-1]
-    return "\n".join(line for line in told if "[warning" not in line)
+    lines = done.stdout.splitlines()
+    assert len(lines) > 50 and "trace" in lines[-1]
+    return "\n".join(line for line in lines if "[warning" not in line)

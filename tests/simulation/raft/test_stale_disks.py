@@ -51,8 +51,8 @@ async def test_one_that_forgot_what_it_acknowledged_helps_nobody_who_lacks_it(
         await cluster.kill(leader)
         await cluster.start(behind)
         await trio.sleep(20)
-        (found,) = cluster.stores[old].status().stale_disks
-        assert (found.name, found.is_behind) == (old, True)
+        (stale_disk,) = cluster.stores[old].status().stale_disks
+        assert (stale_disk.name, stale_disk.is_behind) == (old, True)
         assert cluster.leader() is None, "it would lack what was acknowledged"
 
         await cluster.start(leader)
@@ -61,8 +61,8 @@ async def test_one_that_forgot_what_it_acknowledged_helps_nobody_who_lacks_it(
         assert [_writes(cluster, name) for name in cluster.members] == [25] * 3
         await trio.sleep(6)
         for name in cluster.members:
-            (found,) = cluster.stores[name].status().stale_disks
-            assert (found.name, found.is_behind) == (old, False)
+            (stale_disk,) = cluster.stores[name].status().stale_disks
+            assert (stale_disk.name, stale_disk.is_behind) == (old, False)
 
 
 async def test_a_log_with_writes_that_the_others_lost_is_kept_whole(autojump_clock: MockClock) -> None:
@@ -87,5 +87,5 @@ async def test_a_log_with_writes_that_the_others_lost_is_kept_whole(autojump_clo
         journals = [name for name in held if name.startswith(PREFIX)]
         assert journals
         for name in journals:
-            (found,) = (data for each, data in kept.items() if each.endswith(name))
-            assert found.startswith(held[name]), "it was cut"
+            (kept_data,) = (data for each, data in kept.items() if each.endswith(name))
+            assert kept_data.startswith(held[name]), "it was cut"

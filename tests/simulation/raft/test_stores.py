@@ -20,8 +20,8 @@ SEEDS = int(os.environ.get("O8_STORE_SEEDS", "25"))
 
 def test_clients_see_one_store() -> None:
     all_found = parallel.Found()
-    for found in parallel.run_many("store", range(SEEDS), parallel.cores()):
-        all_found.add(found)
+    for findings in parallel.run_many("store", range(SEEDS), parallel.cores()):
+        all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures
     assert figures["writes answered"] >= 150 * SEEDS and figures["reads answered"] >= 60 * SEEDS, "too few calls"

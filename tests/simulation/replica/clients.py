@@ -36,7 +36,7 @@ def key(name: str) -> Key:
     return Key("ConfigMap", "n", name)
 
 
-def found(view: View, name: str) -> tuple[str | None, int]:
+def read_key(view: View, name: str) -> tuple[str | None, int]:
     """Return value and revision of a key, (None, 0) for a missing one."""
     stored = view.stored("ConfigMap", "n", name)
     return (None, 0) if stored is None else (stored.obj.data["x"], stored.revision)  # type: ignore[attr-defined]
@@ -66,7 +66,7 @@ class Clients:
         """Return all calls, followed by reads of everything that is there now that the cluster has healed."""
         state = next(node.replica.state for node in self.world.nodes.values() if node.replica is not None)
         for name in KEYS:
-            value, revision = found(state.view(), name)
+            value, revision = read_key(state.view(), name)
             self.history.begin("the end", name, "read", self.world.now).ok(self.world.now, revision, value)
         return self.history.ops()
 
@@ -205,7 +205,7 @@ class _Client:
         view = node.replica.state.view()
         if view.revision < self.floor:
             raise Violation(f"a read on {node.name} stands at {view.revision}, {self.floor} was acknowledged before it")
-        value, revision = found(view, self.call.op.key)
+        value, revision = read_key(view, self.call.op.key)
         self.call.ok(self.world.now, revision, value)
         self.known[self.call.op.key] = revision
         self.all.reads += 1

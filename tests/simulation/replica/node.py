@@ -54,11 +54,11 @@ class Node:
     # -- life --------------------------------------------------------------------------------------------------
     def start(self) -> None:
         world = self.world
-        found = journals.recover(sorted(self.files.items()))
-        if found.torn is not None:
-            name, size = found.torn
+        recovered = journals.recover(sorted(self.files.items()))
+        if recovered.torn is not None:
+            name, size = recovered.torn
             self.files[name] = self.files[name][:size]
-        journal, state, applied = found.journal, State(), 1
+        journal, state, applied = recovered.journal, State(), 1
         head = None
         if self.snapshot is not None:
             head, chunks = snapshot.decode(self.snapshot[0].name, self.snapshot[1])

@@ -175,12 +175,12 @@ class Roster:
 
     def _leader(self) -> Replica | None:
         """Return the newest leader with a full state."""
-        found = [
+        leaders = [
             node.replica
             for node in self.world.nodes.values()
             if node.replica is not None and node.replica.leads_with_full_state
         ]
-        return max(found, key=lambda replica: replica.term) if found else None
+        return max(leaders, key=lambda replica: replica.term) if leaders else None
 
     def _is_committed(self, replica: Replica) -> bool:
         return replica.applied_index >= replica.members_index

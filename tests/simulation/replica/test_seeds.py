@@ -17,8 +17,8 @@ SEEDS = int(os.environ.get("O8_SEEDS", "500"))
 
 def test_no_history_breaks_an_invariant() -> None:
     all_found = parallel.Found()
-    for found in parallel.run_many("replica", range(SEEDS), parallel.cores()):
-        all_found.add(found)
+    for findings in parallel.run_many("replica", range(SEEDS), parallel.cores()):
+        all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures
     assert figures["writes answered"] >= 100 * SEEDS, "too few writes: these histories tested little"

@@ -166,22 +166,22 @@ async def _life(seed: int) -> Seen:
     return seen
 
 
-def judge(seen: Seen, found: dict[str, int], kept: dict[str, int], revision: int) -> None:
+def judge(seen: Seen, restored: dict[str, int], kept: dict[str, int], revision: int) -> None:
     seen.complete = revision >= limits.RESTORE_REVISIONS
     if seen.complete != {"done": True, "refused": False}.get(seen.outcome, seen.complete):
         raise Violation(f"the restore was {seen.outcome}, but the masters stand at revision {revision}")
     for name, written in seen.acknowledged.items():
-        lost = name not in found or found[name] != written
+        lost = name not in restored or restored[name] != written
         if seen.complete and written < limits.RESTORE_REVISIONS:
             if not lost:
                 raise Violation(f"{name} of revision {written} is neither in the backup nor of after it")
             if seen.saved[-1].get(name) != written:
                 raise Violation(f"{name} was acknowledged at {written}, before the swap, and no backup has it")
         elif lost:
-            raise Violation(f"{name} was acknowledged at {written} and is at {found.get(name)}")
-    if any(found.get(name) != written for name, written in kept.items()):
+            raise Violation(f"{name} was acknowledged at {written} and is at {restored.get(name)}")
+    if any(restored.get(name) != written for name, written in kept.items()):
         raise Violation("an object of the backup is not as it was")
-    if strays := found.keys() - kept.keys() - seen.tried:
+    if strays := restored.keys() - kept.keys() - seen.tried:
         raise Violation(f"nobody wrote {sorted(strays)}")
 
 

@@ -53,7 +53,7 @@ AFTER = limits.RESTORE_REVISIONS + 7
 
 
 @pytest.mark.parametrize(
-    "seen, found, revision, complaint",
+    "seen, restored, revision, complaint",
     [
         (Seen("done"), {"old": 1}, 9, "was done, but"),
         (Seen("refused"), {"old": 1}, AFTER, "was refused, but"),
@@ -64,6 +64,6 @@ AFTER = limits.RESTORE_REVISIONS + 7
         (Seen("done"), {"old": 1, "x": 3}, AFTER, "nobody wrote"),
     ],
 )
-def test_the_judge_finds(seen: Seen, found: dict[str, int], revision: int, complaint: str) -> None:
+def test_the_judge_finds(seen: Seen, restored: dict[str, int], revision: int, complaint: str) -> None:
     with pytest.raises(Violation, match=complaint):
-        judge(seen, found, {"old": 1}, revision)
+        judge(seen, restored, {"old": 1}, revision)

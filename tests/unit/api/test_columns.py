@@ -188,7 +188,7 @@ def test_a_pod_is_told_in_one_word(
 
 def test_a_pods_row_has_its_restarts_and_its_place() -> None:
     ended = {"terminated": {"exitCode": 1, "finishedAt": "2024-05-01T11:59:00Z"}}
-    found = cells(
+    row = cells(
         "Pod",
         spec={"containers": [{"name": "c"}], "nodeName": "n1", "readinessGates": [{"conditionType": "a"}]},
         status={
@@ -197,7 +197,7 @@ def test_a_pods_row_has_its_restarts_and_its_place() -> None:
             "containerStatuses": [{**status(ready=True, **RUNNING), "restartCount": 3, "lastState": ended}],
         },
     )
-    assert found == ["x", "1/1", "Running", "3 (60s ago)", "5m", "10.0.0.1", "n1", "<none>", "0/1"]
+    assert row == ["x", "1/1", "Running", "3 (60s ago)", "5m", "10.0.0.1", "n1", "<none>", "0/1"]
 
 
 TEMPLATE = {"spec": {"containers": [{"name": "a", "image": "i:1"}, {"name": "b", "image": "j:2"}]}}

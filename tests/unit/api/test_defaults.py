@@ -51,8 +51,8 @@ def test_a_container_gets_the_defaults_of_its_parts() -> None:
         "livenessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 3},
         "lifecycle": {"preStop": {"httpGet": {"port": 80}}},
     }
-    found = defaulted("Pod", {"spec": {"containers": [container], "initContainers": [container]}})["spec"]
-    for filled in (found["containers"][0], found["initContainers"][0]):
+    spec = defaulted("Pod", {"spec": {"containers": [container], "initContainers": [container]}})["spec"]
+    for filled in (spec["containers"][0], spec["initContainers"][0]):
         assert filled["ports"] == [{"containerPort": 80, "protocol": "TCP"}]
         assert filled["env"][0]["valueFrom"]["fieldRef"]["apiVersion"] == "v1"
         assert filled["readinessProbe"] == {**PROBE, "httpGet": {"path": "/", "port": 80, "scheme": "HTTP"}}
@@ -122,8 +122,10 @@ def test_resources_decide_the_quality_of_service(resources: dict[str, Any], qos:
 
 
 def test_a_deployment_gets_its_defaults() -> None:
-    found = defaulted("Deployment", {"spec": {"template": {"spec": {"containers": [{"name": "c", "image": "i:1"}]}}}})
-    assert found["spec"] == {
+    deployment = defaulted(
+        "Deployment", {"spec": {"template": {"spec": {"containers": [{"name": "c", "image": "i:1"}]}}}}
+    )
+    assert deployment["spec"] == {
         "replicas": 1,
         "revisionHistoryLimit": 10,
         "progressDeadlineSeconds": 600,
@@ -134,8 +136,8 @@ def test_a_deployment_gets_its_defaults() -> None:
 
 def test_what_was_said_is_kept() -> None:
     spec = {"replicas": 0, "revisionHistoryLimit": 0, "strategy": {"type": "Recreate"}}
-    found = defaulted("Deployment", {"spec": spec})["spec"]
-    assert {key: found[key] for key in spec} == spec
+    defaulted_spec = defaulted("Deployment", {"spec": spec})["spec"]
+    assert {key: defaulted_spec[key] for key in spec} == spec
 
 
 @pytest.mark.parametrize(
@@ -163,13 +165,13 @@ def test_what_was_said_is_kept() -> None:
     ],
 )
 def test_a_service_gets_its_defaults(spec: dict[str, Any], expected: dict[str, Any]) -> None:
-    found = defaulted("Service", {"spec": spec})["spec"]
-    assert {key: found.get(key) for key in expected} == expected
+    defaulted_spec = defaulted("Service", {"spec": spec})["spec"]
+    assert {key: defaulted_spec.get(key) for key in expected} == expected
 
 
 def test_an_external_name_has_no_cluster_settings() -> None:
-    found = defaulted("Service", {"spec": {"type": "ExternalName", "externalName": "a.b"}})["spec"]
-    assert found == {"type": "ExternalName", "externalName": "a.b", "sessionAffinity": "None"}
+    defaulted_spec = defaulted("Service", {"spec": {"type": "ExternalName", "externalName": "a.b"}})["spec"]
+    assert defaulted_spec == {"type": "ExternalName", "externalName": "a.b", "sessionAffinity": "None"}
 
 
 GIVEN = {
@@ -193,25 +195,25 @@ def test_a_replaced_service_keeps_what_it_was_given(
     spec: dict[str, Any], cluster_ip: str | None, node_ports: list[int | None]
 ) -> None:
     old, new = (apply_defaults(codec.from_builtins("Service", {"spec": each})) for each in (GIVEN, spec))
-    found = carry_over(old, new)
-    assert found.spec.cluster_ip == cluster_ip
-    assert [port.node_port for port in found.spec.ports] == node_ports
+    carried = carry_over(old, new)
+    assert carried.spec.cluster_ip == cluster_ip
+    assert [port.node_port for port in carried.spec.ports] == node_ports
 
 
 def test_a_namespace_is_held_by_its_finalizer_until_it_is_being_deleted() -> None:
-    found = defaulted("Namespace", {"metadata": {"name": "a"}})
-    assert found["spec"] == {"finalizers": ["kubernetes"]}
-    assert found["status"] == {"phase": "Active"}
-    assert found["metadata"]["labels"] == {"kubernetes.io/metadata.name": "a"}
+    namespace = defaulted("Namespace", {"metadata": {"name": "a"}})
+    assert namespace["spec"] == {"finalizers": ["kubernetes"]}
+    assert namespace["status"] == {"phase": "Active"}
+    assert namespace["metadata"]["labels"] == {"kubernetes.io/metadata.name": "a"}
     leaving = defaulted("Namespace", {"metadata": {"name": "a", "deletionTimestamp": "2024-01-01T00:00:00Z"}})
     assert leaving["spec"] == {}
 
 
 def test_the_texts_of_a_secret_become_its_data() -> None:
-    found = defaulted("Secret", {"data": {"a": "eA==", "b": "eA=="}, "stringData": {"b": "new"}})
-    assert found["data"] == {"a": "eA==", "b": "bmV3"}
-    assert found["type"] == "Opaque"
-    assert "stringData" not in found
+    secret = defaulted("Secret", {"data": {"a": "eA==", "b": "eA=="}, "stringData": {"b": "new"}})
+    assert secret["data"] == {"a": "eA==", "b": "bmV3"}
+    assert secret["type"] == "Opaque"
+    assert "stringData" not in secret
 
 
 def test_a_node_offers_all_it_has() -> None:

@@ -30,8 +30,8 @@ def pod(node: str | None = "n1", phase: str = "Running", grace: int | None = 10)
 def marked(obj: Object, options: DeleteOptions = PLAIN, now: dt.datetime = NOW) -> Object:
     outcome = delete(obj, options, now)
     assert isinstance(outcome, MarkedForDeletion)
-    found: Object = outcome.obj
-    return found
+    marked_object: Object = outcome.obj
+    return marked_object
 
 
 def test_what_nobody_holds_is_gone_at_once() -> None:

@@ -14,7 +14,7 @@ SECOND = "spec.containers[0].ports[1]"
 FIRST = "spec.containers[0].ports[0]"
 
 
-def told(spec: dict[str, Any], **main: Any) -> list[str]:
+def warnings_for(spec: dict[str, Any], **main: Any) -> list[str]:
     body = {**spec, "containers": [{"name": "main", "image": "i", **main}]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": body}
     return list(field_warnings(apply_defaults(codec.from_builtins("Pod", pod))))
@@ -42,16 +42,16 @@ def told(spec: dict[str, Any], **main: Any) -> list[str]:
     ],
 )
 def test_ports(ports: list[dict[str, Any]], warnings: list[str]) -> None:
-    assert told({}, ports=ports) == warnings
+    assert warnings_for({}, ports=ports) == warnings
 
 
 @pytest.mark.parametrize(
     ("second", "warns"), [("b", True), ("$(MODE)", True), ("$(MODE)b", False), ("$(OTHER)b", True)]
 )
 def test_a_variable_that_hides_another(second: str, warns: bool) -> None:
-    found = told({}, env=[{"name": "MODE", "value": "a"}, {"name": "MODE", "value": second}])
+    actual = warnings_for({}, env=[{"name": "MODE", "value": "a"}, {"name": "MODE", "value": second}])
     text = 'spec.containers[0].env[1]: hides previous definition of "MODE", which may be dropped when using apply'
-    assert found == ([text] if warns else [])
+    assert actual == ([text] if warns else [])
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_a_variable_that_hides_another(second: str, warns: bool) -> None:
     ],
 )
 def test_the_rest_of_a_pod(spec: dict[str, Any], warning: str) -> None:
-    assert told(spec) == [warning]
+    assert warnings_for(spec) == [warning]
 
 
 def test_a_template_is_judged_where_it_stands() -> None:

@@ -20,13 +20,13 @@ def test_three_in_a_row_are_written_as_a_range(numbers: tuple[int, ...], text: s
 
 @given(SETS, SETS, st.integers(0, 45))
 def test_they_are_a_set(some: frozenset[int], more: frozenset[int], bound: int) -> None:
-    found = Indexes.of(some)
-    assert Indexes.parse(str(found)) == found
-    assert len(found) == len(some)
-    assert {number for number in range(50) if number in found} == some
-    assert found | Indexes.of(more) == Indexes.of(some | more)
-    assert found.below(bound) == Indexes.of(number for number in some if number < bound)
-    assert list(found.missing(bound)) == [number for number in range(bound) if number not in some]
+    indexes = Indexes.of(some)
+    assert Indexes.parse(str(indexes)) == indexes
+    assert len(indexes) == len(some)
+    assert {number for number in range(50) if number in indexes} == some
+    assert indexes | Indexes.of(more) == Indexes.of(some | more)
+    assert indexes.below(bound) == Indexes.of(number for number in some if number < bound)
+    assert list(indexes.missing(bound)) == [number for number in range(bound) if number not in some]
 
 
 @pytest.mark.parametrize("text", ["a", "1,", "-1", "01", "3-2", "2-2", "1,1", "4,2", "1-5,3"])

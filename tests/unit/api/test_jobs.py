@@ -59,8 +59,8 @@ def test_a_job_gets_a_selector_that_no_other_job_has() -> None:
     ],
 )
 def test_a_job_gets_its_defaults(spec: dict[str, Any], expected: dict[str, Any]) -> None:
-    found = codec.to_builtins(job(**spec).spec)
-    assert {name: found.get(name) for name in expected} == expected
+    defaulted_spec = codec.to_builtins(job(**spec).spec)
+    assert {name: defaulted_spec.get(name) for name in expected} == expected
 
 
 def test_a_selector_of_ones_own_is_taken_when_it_is_said_so() -> None:
@@ -191,11 +191,11 @@ DONE = {**STARTED, "completionTime": "2024-05-01T11:58:10Z", "succeeded": 1, "co
 )
 def test_a_row_of_a_job(spec: dict[str, Any], status: dict[str, Any], cells: list[Cell]) -> None:
     whole = codec.to_builtins(job({**META, "creationTimestamp": "2024-05-01T11:55:00Z"}, **spec))
-    found = kinds.by_name("Job").row(codec.from_builtins("Job", {**whole, "status": status}), NOW)
-    assert found == ["sum", *cells, "5m", "main", "sum:1", "batch.kubernetes.io/controller-uid=u1"]
+    row = kinds.by_name("Job").row(codec.from_builtins("Job", {**whole, "status": status}), NOW)
+    assert row == ["sum", *cells, "5m", "main", "sum:1", "batch.kubernetes.io/controller-uid=u1"]
 
 
 def test_a_row_of_a_cron_job() -> None:
     status = {"active": [{"name": "a"}], "lastScheduleTime": "2024-05-01T11:59:00Z"}
-    found = kinds.by_name("CronJob").row(changed("CronJob", "status", status), NOW)
-    assert found[1:7] == ["*/5 3 * * mon-fri", "Europe/Berlin", "False", 1, "60s", "<unknown>"]
+    row = kinds.by_name("CronJob").row(changed("CronJob", "status", status), NOW)
+    assert row[1:7] == ["*/5 3 * * mon-fri", "Europe/Berlin", "False", 1, "60s", "<unknown>"]

@@ -15,7 +15,7 @@ POD = {
 
 
 @pytest.mark.parametrize(
-    ("path", "found"),
+    ("path", "expected"),
     [
         (".metadata.name", ["a"]),
         ("{.metadata.name}", ["a"]),
@@ -37,8 +37,8 @@ POD = {
         (".metadata.name.deeper", []),
     ],
 )
-def test_paths_lead_to_values(path: str, found: list[Any]) -> None:
-    assert jsonpath.parse(path).find(POD) == found
+def test_paths_lead_to_values(path: str, expected: list[Any]) -> None:
+    assert jsonpath.parse(path).find(POD) == expected
 
 
 def test_only_a_path_of_plain_fields_can_be_written_by() -> None:

@@ -16,9 +16,9 @@ META = {"name": "p", "namespace": "shop"}
 
 
 def made(**spec: Any) -> NetworkPolicy:
-    found = apply_defaults(codec.from_builtins("NetworkPolicy", {"metadata": META, "spec": spec}))
-    assert isinstance(found, NetworkPolicy)
-    return found
+    policy = apply_defaults(codec.from_builtins("NetworkPolicy", {"metadata": META, "spec": spec}))
+    assert isinstance(policy, NetworkPolicy)
+    return policy
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_a_named_port_is_a_selection_of_its_own_for_those_who_are_reached() -> N
     peer = {"podSelector": {"matchLabels": {"app": "db"}}}
     ports = [{"port": "sql"}, {"port": 80}]
     assert [each.port for each in peer_selections(made(ingress=[{"from": [peer], "ports": ports}]))] == [None]
-    found = list(peer_selections(made(policyTypes=["Egress"], egress=[{"to": [peer], "ports": ports}])))
-    assert [each.port.name if each.port is not None else None for each in found] == [None, "sql"]
+    selections = list(peer_selections(made(policyTypes=["Egress"], egress=[{"to": [peer], "ports": ports}])))
+    assert [each.port.name if each.port is not None else None for each in selections] == [None, "sql"]
     (everybody,) = peer_selections(made(policyTypes=["Egress"], egress=[{"ports": ports[:1]}]))
     assert everybody.port is not None and everybody.namespaces is not None

@@ -50,23 +50,25 @@ def differences(where: str, ours: dict[str, Any], theirs: dict[str, Any]) -> lis
 
 @pytest.mark.parametrize(("group", "version"), openapi.group_versions())
 def test_fields_merge_as_kubernetes_schemas_say(group: str, version: str) -> None:
-    found: list[str] = []
+    mismatches: list[str] = []
     for name, schema in openapi.document(group, version)["components"]["schemas"].items():
         if name.startswith(OURS):
             continue
         theirs = official().get(name)
         if theirs is None:
-            found.append(f"Kubernetes has no schema {name}: if it is at home elsewhere, say so in api/openapi/names.py")
+            mismatches.append(
+                f"Kubernetes has no schema {name}: if it is at home elsewhere, say so in api/openapi/names.py"
+            )
             continue
         short = name.rpartition(".")[2]
-        found += differences(short, schema, theirs)
+        mismatches += differences(short, schema, theirs)
         for field, official_field in theirs.get("properties", {}).items():
             ours = schema["properties"].get(field)
             if ours is None:
-                found.append(f"{short}.{field} is missing")
+                mismatches.append(f"{short}.{field} is missing")
             else:
-                found += differences(f"{short}.{field}", ours, official_field)
-    assert not found, "\n".join(found)
+                mismatches += differences(f"{short}.{field}", ours, official_field)
+    assert not mismatches, "\n".join(mismatches)
 
 
 def test_a_wrong_note_is_noticed() -> None:

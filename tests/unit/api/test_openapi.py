@@ -114,7 +114,7 @@ def test_a_group_that_is_not_served_has_no_document() -> None:
 
 def answers() -> dict[str, Any]:
     groups = {group: version for group, version in openapi.group_versions() if group}
-    found: dict[str, Any] = {
+    by_path: dict[str, Any] = {
         "/api": {"kind": "APIVersions", "versions": ["v1"]},
         "/apis": {
             "kind": "APIGroupList",
@@ -128,8 +128,8 @@ def answers() -> dict[str, Any]:
     }
     for group, version in openapi.group_versions():
         place = f"apis/{group}/{version}" if group else f"api/{version}"
-        found[f"/openapi/v3/{place}"] = openapi.document(group, version)
-        found[f"/{place}"] = {
+        by_path[f"/openapi/v3/{place}"] = openapi.document(group, version)
+        by_path[f"/{place}"] = {
             "kind": "APIResourceList",
             "apiVersion": "v1",
             "groupVersion": place.partition("/")[2],
@@ -146,7 +146,7 @@ def answers() -> dict[str, Any]:
                 if (kind.group, kind.version) == (group, version)
             ],
         }
-    return found
+    return by_path
 
 
 @pytest.fixture(scope="module")
@@ -182,10 +182,10 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.parametrize("kind", [kind for kind in kinds.KINDS if kind.stored], ids=lambda kind: kind.kind)
 def test_kubectl_explains_every_kind_to_the_last_field(server: str, home: Path, kind: Kind) -> None:
-    told = explained(server, home, f"{kind.plural}.{kind.group}".strip("."), "--recursive")
-    assert f"KIND:       {kind.kind}\n" in told and "DESCRIPTION:\n    <empty>" not in told
+    output = explained(server, home, f"{kind.plural}.{kind.group}".strip("."), "--recursive")
+    assert f"KIND:       {kind.kind}\n" in output and "DESCRIPTION:\n    <empty>" not in output
     for name in fields_of(kind.cls):
-        assert f"\n  {name}\t<" in told, f"{name} is not explained"
+        assert f"\n  {name}\t<" in output, f"{name} is not explained"
 
 
 @pytest.mark.parametrize(
@@ -207,9 +207,9 @@ def test_kubectl_explains_every_kind_to_the_last_field(server: str, home: Path, 
     ],
 )
 def test_kubectl_explains_from_the_documents(server: str, home: Path, what: str, expected: list[str]) -> None:
-    told = explained(server, home, what)
+    output = explained(server, home, what)
     for text in expected:
-        assert text in told
+        assert text in output
 
 
 def explained(server: str, home: Path, *words: str) -> str:

@@ -22,8 +22,10 @@ from tests.unit.api.valid_objects import META, changed
     ],
 )
 def test_containers_are_given_what_the_bounds_say(item: dict[str, Any], default: str | None, asked: str) -> None:
-    found = codec.from_builtins("LimitRange", {"metadata": META, "spec": {"limits": [{"type": "Container", **item}]}})
-    (filled,) = apply_defaults(found).spec.limits
+    limit_range = codec.from_builtins(
+        "LimitRange", {"metadata": META, "spec": {"limits": [{"type": "Container", **item}]}}
+    )
+    (filled,) = apply_defaults(limit_range).spec.limits
     assert (filled.default.get("cpu"), filled.default_request.get("cpu")) == (default, asked)
 
 

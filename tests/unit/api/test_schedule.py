@@ -43,8 +43,8 @@ def at(text: str) -> datetime:
     ],
 )
 def test_the_next_run(text: str, after: str, run: str | None) -> None:
-    found = parse(text).after(at(f"{after}+00:00"), UTC)
-    assert found == (at(f"{run}+00:00") if run is not None else None)
+    next_run = parse(text).after(at(f"{after}+00:00"), UTC)
+    assert next_run == (at(f"{run}+00:00") if run is not None else None)
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_an_unknown_time_zone_is_refused(name: str) -> None:
 
 
 def _numbers(low: int, high: int) -> st.SearchStrategy[str]:
-    some = st.lists(st.integers(low, high), min_size=1, max_size=4).map(lambda found: ",".join(map(str, found)))
+    some = st.lists(st.integers(low, high), min_size=1, max_size=4).map(lambda numbers: ",".join(map(str, numbers)))
     return st.one_of(st.just("*"), some, st.integers(2, 9).map(lambda step: f"*/{step}"))
 
 

@@ -76,8 +76,8 @@ ROLLING = f"{SPEC}.rollingUpdate"
     ],
 )
 def test_defaults(kind: str, fields: dict[str, Any], expected: dict[str, Any]) -> None:
-    found = msgspec.json.decode(codec.encode(apply_defaults(codec.from_builtins(kind, {"spec": fields}))))["spec"]
-    assert {name: found[name] for name in expected} == expected
+    spec = msgspec.json.decode(codec.encode(apply_defaults(codec.from_builtins(kind, {"spec": fields}))))["spec"]
+    assert {name: spec[name] for name in expected} == expected
 
 
 @pytest.mark.parametrize(

@@ -22,9 +22,13 @@ def test_there_is_one_object_of_a_given_name() -> None:
 
 def test_a_node_that_was_told_of_no_settings_uses_the_defaults() -> None:
     assert Assignments().settings() is DEFAULTS
-    told = ClusterSettings(metadata=ObjectMeta(name=NAME, labels={"a": "b"}))
-    message = {"full": True, "revision": 7, "objects": [{"kind": "ClusterSettings", "data": codec.encode(told)}]}
-    assert Assignments().accept(message).settings() == told
+    cluster_settings = ClusterSettings(metadata=ObjectMeta(name=NAME, labels={"a": "b"}))
+    message = {
+        "full": True,
+        "revision": 7,
+        "objects": [{"kind": "ClusterSettings", "data": codec.encode(cluster_settings)}],
+    }
+    assert Assignments().accept(message).settings() == cluster_settings
 
 
 @pytest.mark.parametrize(

@@ -145,7 +145,7 @@ def test_a_kind_is_patched_as_kubectl_does(kind: Kind, tmp_path: Path) -> None:
             timeout=60,
         )
         assert done.returncode == 0, done.stderr
-        found = list(documents(done.stdout))
-        assert len(found) == TARGETS
-        for target, expected in zip(targets, found, strict=True):
+        patched = list(documents(done.stdout))
+        assert len(patched) == TARGETS
+        for target, expected in zip(targets, patched, strict=True):
             assert settled(strategic_merge_patch(kind.cls, target, patch)) == settled(expected)

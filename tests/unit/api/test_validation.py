@@ -172,12 +172,12 @@ def test_where_a_volume_is_never_changes() -> None:
     ],
 )
 def test_settings_of_images_that_make_no_sense_name_their_field(spec: dict[str, Any], field: str) -> None:
-    found = codec.from_builtins("ClusterSettings", {"metadata": {"name": "cluster"}, "spec": spec})
-    assert [cause.field for cause in validate_create(apply_defaults(found))] == [field]
+    cluster_settings = codec.from_builtins("ClusterSettings", {"metadata": {"name": "cluster"}, "spec": spec})
+    assert [cause.field for cause in validate_create(apply_defaults(cluster_settings))] == [field]
 
 
 def test_a_registry_may_have_a_port_and_a_path() -> None:
     prefixes = ["docker.io", "registry.lab:5000/team/a", "localhost", "localhost:5000", "host:5000", "10.0.0.1:5000"]
     spec = {"registries": [{"prefix": prefix} for prefix in prefixes]}
-    found = codec.from_builtins("ClusterSettings", {"metadata": {"name": "cluster"}, "spec": spec})
-    assert validate_create(apply_defaults(found)) == ()
+    cluster_settings = codec.from_builtins("ClusterSettings", {"metadata": {"name": "cluster"}, "spec": spec})
+    assert validate_create(apply_defaults(cluster_settings)) == ()

@@ -50,7 +50,7 @@ def by_kubectl(text: str) -> dict:
 
 
 def by_us(text: str) -> dict:
-    pairs = lambda found: {key: value for key, value, _ in found}  # noqa: E731
+    pairs = lambda entries: {key: value for key, value, _ in entries}  # noqa: E731
     ((_, value),) = yaml_values.documents(text, depth=64, values=10_000, object_of=pairs)
     return value
 

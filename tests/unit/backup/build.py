@@ -52,7 +52,7 @@ def contents() -> Contents:
 
 def backup(where: Path, of: State | None = None, made_at: dt.datetime = NOW, version: str = "0.1.0") -> Path:
     of = of or state()
-    found = header(of, made_at=made_at, version=version)
-    path = where / folder.name_of(found)
-    archive.write(path, KEY, found, contents(), of.dump_for_backup())
+    backup_header = header(of, made_at=made_at, version=version)
+    path = where / folder.name_of(backup_header)
+    archive.write(path, KEY, backup_header, contents(), of.dump_for_backup())
     return path

@@ -75,11 +75,11 @@ class Handler(BaseHTTPRequestHandler):
             return
         query = dict(urllib.parse.parse_qsl(self.path.partition("?")[2], keep_blank_values=True))
         prefix, after = query["prefix"], query.get("continuation-token", "")
-        found = sorted(key for key in self.server.objects if key.startswith(prefix) and key > after)
-        found = [key for key in found if "/" not in key.removeprefix(prefix)]
-        page = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in found[:PAGE])
-        if len(found) > PAGE:
-            page += f"<NextContinuationToken>{escape(found[PAGE - 1])}</NextContinuationToken>"
+        keys = sorted(key for key in self.server.objects if key.startswith(prefix) and key > after)
+        keys = [key for key in keys if "/" not in key.removeprefix(prefix)]
+        page = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in keys[:PAGE])
+        if len(keys) > PAGE:
+            page += f"<NextContinuationToken>{escape(keys[PAGE - 1])}</NextContinuationToken>"
         body = f'<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{page}</ListBucketResult>'
         self.reply(200, body.encode())
 

@@ -27,9 +27,9 @@ def scratch(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_what_was_written_is_what_is_read(path: Path) -> None:
-    found, state = archive.load(path, [OTHER_KEY, KEY])
-    assert (found.header, found.contents) == (build.header(build.state()), build.contents())
-    assert (found.digest, found.objects) == (build.state().digest(), 4)
+    verified, state = archive.load(path, [OTHER_KEY, KEY])
+    assert (verified.header, verified.contents) == (build.header(build.state()), build.contents())
+    assert (verified.digest, verified.objects) == (build.state().digest(), 4)
     assert state.digest() == build.state().digest()
     assert list(archive.chunks(path, [KEY])) == list(build.state().dump_for_backup())
 
@@ -180,7 +180,7 @@ def test_a_disk_that_fills_up_leaves_nothing(tmp_path: Path) -> None:
         yield b"x" * 1000
         raise OSError(28, "No space left on device")
 
-    found = build.header(build.state())
+    header = build.header(build.state())
     with pytest.raises(OSError):
-        archive.write(tmp_path / folder.name_of(found), KEY, found, build.contents(), chunks())  # type: ignore[arg-type]
+        archive.write(tmp_path / folder.name_of(header), KEY, header, build.contents(), chunks())  # type: ignore[arg-type]
     assert list(tmp_path.iterdir()) == []

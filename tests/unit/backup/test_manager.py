@@ -51,10 +51,10 @@ async def test_the_first_backup_is_made_by_itself_with_a_key_that_the_state_keep
     assert entry.header is not None and (entry.header.reason, entry.header.master) == ("first", "m1")
     (own,) = recovery_keys.load(tmp_path / "m1" / "pki")
     assert recovery_keys.shared_key(store.view()) == own and entry.header.key_id == own.id
-    found = archive.verify(mine.folder.find("latest"), [own])
-    assert found.contents.members == {"m1": "m1:7443"}
-    assert found.contents.network["service_cidr"] == "10.96.0.0/16"
-    assert found.contents.ca_key_pem == build.authority().key_pem
+    verified = archive.verify(mine.folder.find("latest"), [own])
+    assert verified.contents.members == {"m1": "m1:7443"}
+    assert verified.contents.network["service_cidr"] == "10.96.0.0/16"
+    assert verified.contents.ca_key_pem == build.authority().key_pem
 
 
 async def test_a_master_that_runs_another_build_makes_a_backup_at_once(
@@ -304,9 +304,11 @@ async def test_status_and_metrics_tell_the_age_and_warn_after_26_hours(tmp_path:
         nursery.cancel_scope.cancel()
     for hours, warned in ((25, False), (27, True)):
         now = build.NOW + dt.timedelta(hours=hours)
-        told = manager.add_to_status({"warnings": ["another"]}, mine.status, now)
-        assert told["backup"]["ageSeconds"] == hours * 3600
-        assert any("27 h old" in warning for warning in told["warnings"]) == warned and "another" in told["warnings"]
+        status = manager.add_to_status({"warnings": ["another"]}, mine.status, now)
+        assert status["backup"]["ageSeconds"] == hours * 3600
+        assert (
+            any("27 h old" in warning for warning in status["warnings"]) == warned and "another" in status["warnings"]
+        )
     assert "\norchestr8_backup_age_seconds 97200\n" in manager.metrics(mine.status, now)
 
 

@@ -26,7 +26,7 @@ MEMBERS = {"m1": "10.0.0.1:7443", "m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}
 
 
 def backup(where: Path, epoch: int = 0) -> Path:
-    found = build.header(build.state())
+    header = build.header(build.state())
     contents = archive.Contents(
         ca_pem=build.authority().certificate_pem,
         ca_key_pem=build.authority().key_pem,
@@ -34,7 +34,7 @@ def backup(where: Path, epoch: int = 0) -> Path:
         network={},
         epoch=epoch,
     )
-    archive.write(where / "a.o8b", KEY, found, contents, build.state().dump_for_backup())
+    archive.write(where / "a.o8b", KEY, header, contents, build.state().dump_for_backup())
     return where / "a.o8b"
 
 
@@ -55,11 +55,11 @@ async def members_of(folder: Path, name: str = "m2") -> Members:
     """Return the members as a starting master finds them, after checking the restored objects."""
     async with FolderDisk(folder / "raft") as disk:
         keys = EncryptionKeys(folder / "pki", random.Random(1))
-        found = await recover(EncryptedDisk(disk, keys), name, founding_members(MEMBERS))
-    assert found.state.count == build.state().count
-    assert found.state.revision == build.state().revision + limits.RESTORE_REVISIONS
-    assert not found.is_blank and found.applied_index > 1, "an empty folder would seem to hold as much"
-    return found.journal.members.newest
+        recovered = await recover(EncryptedDisk(disk, keys), name, founding_members(MEMBERS))
+    assert recovered.state.count == build.state().count
+    assert recovered.state.revision == build.state().revision + limits.RESTORE_REVISIONS
+    assert not recovered.is_blank and recovered.applied_index > 1, "an empty folder would seem to hold as much"
+    return recovered.journal.members.newest
 
 
 async def test_an_empty_host_becomes_the_only_voter_of_the_same_cluster(tmp_path: Path) -> None:

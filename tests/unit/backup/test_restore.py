@@ -164,7 +164,7 @@ CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1
 
 
 @pytest.mark.parametrize(
-    "told, recorded, complaints",
+    "answers, recorded, complaints",
     [
         ({}, {}, []),
         ({"m2": CAN, "m3": CAN}, {}, []),
@@ -174,7 +174,7 @@ CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1
         ({"m2": None, "m3": False}, {}, ["m2 is out of reach", "m3 runs an older version"]),
     ],
 )
-def test_every_master_must_know_what_a_restore_writes(told: dict, recorded: dict, complaints: list[str]) -> None:
-    found = restore_obstacles(told, {name: frozenset(features) for name, features in recorded.items()})
-    assert len(found) == len(complaints)
-    assert all(complaint in text for complaint, text in zip(complaints, found, strict=True))
+def test_every_master_must_know_what_a_restore_writes(answers: dict, recorded: dict, complaints: list[str]) -> None:
+    obstacles = restore_obstacles(answers, {name: frozenset(features) for name, features in recorded.items()})
+    assert len(obstacles) == len(complaints)
+    assert all(complaint in text for complaint, text in zip(complaints, obstacles, strict=True))

@@ -60,9 +60,9 @@ names = st.sets(st.sampled_from([f"orchestr8-202611{day:02}T000000Z-r1.o8b" for 
 
 
 @given(names, st.integers(1, 20))
-def test_the_newest_are_kept(found: set[str], keep: int) -> None:
-    gone = schedule.superfluous(found, keep)
-    assert sorted(found - set(gone)) == sorted(found)[-keep:]
+def test_the_newest_are_kept(backups: set[str], keep: int) -> None:
+    gone = schedule.superfluous(backups, keep)
+    assert sorted(backups - set(gone)) == sorted(backups)[-keep:]
 
 
 @given(names, names, st.integers(1, 20))

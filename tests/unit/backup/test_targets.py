@@ -52,8 +52,8 @@ def test_the_examples_of_the_specification_are_signed_as_it_says(query: dict[str
 
 @pytest.fixture
 def store() -> Iterator[Store]:
-    with s3_stub.serving() as found:
-        yield found
+    with s3_stub.serving() as server:
+        yield server
 
 
 @pytest.fixture
@@ -108,21 +108,21 @@ def test_a_wrong_secret_is_refused_by_the_store_and_told(
 def test_a_store_that_fails_or_is_gone_says_why(store: Store, settings: BackupSection, tmp_path: Path) -> None:
     file = tmp_path / "a.o8b"
     file.write_bytes(b"body")
-    found = bucket(store, settings)
+    target = bucket(store, settings)
     store.answer_with = (503, "SlowDown")
     with pytest.raises(TargetFailed, match="PUT was answered 503 SlowDown"):
-        found.put(file)
+        target.put(file)
     store.server_close()
     store.shutdown()
     with pytest.raises(TargetFailed, match="refused"):
-        found.names()
+        target.names()
 
 
 def test_a_directory_that_is_not_mounted_is_not_made(tmp_path: Path, settings: BackupSection) -> None:
-    found = open_target(f"file://{tmp_path}/nas", "abc/m1", settings)
+    target = open_target(f"file://{tmp_path}/nas", "abc/m1", settings)
     file = tmp_path / "a.o8b"
     file.write_bytes(b"body")
-    for use in (found.names, lambda: found.put(file)):
+    for use in (target.names, lambda: target.put(file)):
         with pytest.raises(TargetFailed, match="mount it"):
             use()
     assert not (tmp_path / "nas").exists()

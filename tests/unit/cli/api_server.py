@@ -94,19 +94,19 @@ class ApiServer:
         if method == "DELETE" and path in self.objects:
             return 200, self.objects.pop(path)
         if method == "GET":
-            found = self.objects.get(path)
+            obj = self.objects.get(path)
             inside = [each for key, each in self.objects.items() if key.rpartition("/")[0] == path]
-            if found is None and path.rpartition("/")[2] not in {kind.plural for kind in kinds.KINDS}:
+            if obj is None and path.rpartition("/")[2] not in {kind.plural for kind in kinds.KINDS}:
                 return 404, _status(404, "NotFound", f'"{path.rpartition("/")[2]}" not found')
             wanted = query.get("labelSelector", [""])[0]
             if wanted:
                 pairs = [pair.split("=") for pair in wanted.split(",")]
                 inside = [x for x in inside if all(x["metadata"].get("labels", {}).get(k) == v for k, v in pairs)]
-            rows = [found] if found is not None else inside
+            rows = [obj] if obj is not None else inside
             if "as=Table" in accept:
                 return 200, self.table(rows)
             listed = {"kind": "List", "metadata": {"resourceVersion": str(self.revision)}, "items": inside}
-            return 200, found if found is not None else listed
+            return 200, obj if obj is not None else listed
         return 404, _status(404, "NotFound", f'"{path.rpartition("/")[2]}" not found')
 
     def table(self, rows: list[dict[str, Any]]) -> dict[str, Any]:

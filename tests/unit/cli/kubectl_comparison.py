@@ -60,9 +60,9 @@ class BothPrograms:
             nursery.start_soon(partial(run, "theirs", self.kubectl, code=None))
             nursery.start_soon(run, "ours", self.cli)
         theirs, ours = results["theirs"], results["ours"]
-        told = f"kubectl: {theirs}\n\norchestr8: {ours.exit_code} {ours.output}\n{ours.exception!r}"
-        assert (theirs.returncode != 0, ours.exit_code != 0) == (fails, fails), told
-        assert own_words or _lines(ours.stdout) == _lines(theirs.stdout), told
+        transcript = f"kubectl: {theirs}\n\norchestr8: {ours.exit_code} {ours.output}\n{ours.exception!r}"
+        assert (theirs.returncode != 0, ours.exit_code != 0) == (fails, fails), transcript
+        assert own_words or _lines(ours.stdout) == _lines(theirs.stdout), transcript
         ours_left, theirs_left = left_by(self.ours), left_by(self.theirs)
         assert ours_left == theirs_left, difference(theirs_left, ours_left)
         return ours.stdout
@@ -82,7 +82,7 @@ def _lines(text: str) -> list[str]:
 def left_by(api: Api) -> State:
     """Every object as far as a user decides about it."""
     view = api.store.view()
-    found: State = {}
+    state: State = {}
     for kind in view.kinds():
         for stored in view.stored_list(kind):
             document = codec.to_builtins(stored.obj)
@@ -93,8 +93,8 @@ def left_by(api: Api) -> State:
                 document["metadata"]["deletionTimestamp"] = "set"
             if kind == "Service" and spec.get("clusterIP") != "None":
                 document["spec"] = {key: value for key, value in spec.items() if key not in _OWN_OF_SPEC}
-            found[name] = document
-    return found
+            state[name] = document
+    return state
 
 
 def difference(theirs: State, ours: State) -> str:
@@ -121,8 +121,8 @@ async def both(folder: Path) -> AsyncIterator[BothPrograms]:
 async def _end_pods(api: Api) -> None:
     """What the nodes do about deleted pods: they tell when all has ended."""
     async with api.store.watch(api.store.revision) as changes:
-        async for found in changes:
-            for change in found:
+        async for batch in changes:
+            for change in batch:
                 pod = change.after.obj if change.after is not None else None
                 if isinstance(pod, Pod) and pod.metadata.deletion_timestamp is not None:
                     path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}"

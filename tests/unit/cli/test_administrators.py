@@ -36,9 +36,9 @@ async def test_an_administrators_certificate_can_be_revoked_alone_and_for_good(t
         config = settings_of(kubectl, tmp_path, kubectl.port)
 
         async def new(name: str, file: str) -> Any:
-            told = await run("kubeconfig", "--admin", name, "--config", config, "-o", str(tmp_path / file))
-            assert told.exit_code == 0, told.output
-            assert f"orchestr8 delete clusterrolebinding orchestr8:admin:{name}" in told.stderr
+            result = await run("kubeconfig", "--admin", name, "--config", config, "-o", str(tmp_path / file))
+            assert result.exit_code == 0, result.output
+            assert f"orchestr8 delete clusterrolebinding orchestr8:admin:{name}" in result.stderr
             return yaml.safe_load((tmp_path / file).read_text())
 
         async def may(file: str) -> bool:
@@ -57,6 +57,6 @@ async def test_an_administrators_certificate_can_be_revoked_alone_and_for_good(t
 async def test_without_its_master_nobody_is_made_an_administrator(tmp_path: Path) -> None:
     async with kubectl_for(Api(), tmp_path) as kubectl:
         config = settings_of(kubectl, tmp_path, 1)
-        told = await run("kubeconfig", "--admin", "jo", "--config", config, "-o", str(tmp_path / "jo"))
-    assert told.exit_code != 0 and not (tmp_path / "jo").exists()
-    assert "this host's master" in told.stderr
+        result = await run("kubeconfig", "--admin", "jo", "--config", config, "-o", str(tmp_path / "jo"))
+    assert result.exit_code != 0 and not (tmp_path / "jo").exists()
+    assert "this host's master" in result.stderr

@@ -169,8 +169,8 @@ async def test_certificates_are_approved_or_denied_once(tmp_path: Path) -> None:
         sort = "jsonpath={.status.conditions[*].type}"
         for verb, name, done, other in (("approve", "jo", "Approved", "deny"), ("deny", "ann", "Denied", "approve")):
             for _ in range(2):
-                told = await two.cli("certificate", verb, name)
+                result = await two.cli("certificate", verb, name)
                 theirs = await two.kubectl("certificate", verb, name)
-                assert told.stdout == theirs.stdout, told.output
+                assert result.stdout == theirs.stdout, result.output
             assert (await two.kubectl_on_ours("get", "csr", name, "-o", sort)).stdout == done
             assert (await two.cli("certificate", other, name)).exit_code == 1

@@ -34,8 +34,8 @@ def test_verbs_options_kinds_and_names(cli, api, monkeypatch, typed, offered):
     for path, name in ((PODS, "web-1"), (PODS, "web-2"), (PODS.replace("default", "other"), "web-3")):
         api.put(f"{path}/{name}", {"kind": "Pod", "metadata": {"name": name}})
     *before, incomplete = typed.split(" ")
-    found = ShellComplete(main, {}, "orchestr8", "_ORCHESTR8_COMPLETE").get_completions(before, incomplete)
-    assert {item.value for item in found} == offered
+    completions = ShellComplete(main, {}, "orchestr8", "_ORCHESTR8_COMPLETE").get_completions(before, incomplete)
+    assert {item.value for item in completions} == offered
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])

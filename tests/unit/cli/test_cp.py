@@ -33,14 +33,14 @@ def fetched(home: Path, *members: Member) -> Path:
 
 
 def test_a_folder_comes_whole(tmp_path: Path) -> None:
-    found = fetched(
+    destination = fetched(
         tmp_path,
         ("logs", FOLDER, ""),
         ("logs/a/one", FILE, "1"),
         ("logs/soft", LINK, "a/one"),
         ("logs/hard", HARD, "logs/a/one"),
     )
-    assert [(found / name).read_text() for name in ("a/one", "soft", "hard")] == ["1", "1", "1"]
+    assert [(destination / name).read_text() for name in ("a/one", "soft", "hard")] == ["1", "1", "1"]
 
 
 def test_a_file_comes_under_the_name_that_was_asked_for(tmp_path: Path) -> None:

@@ -113,17 +113,17 @@ def shown(text: str) -> Any:
 
 def _without_empty(value: Any) -> Any:
     if isinstance(value, dict):
-        found = {key: _without_empty(item) for key, item in value.items()}
-        return {key: item for key, item in found.items() if item not in (None, {}, [], "", 0)}
+        pruned = {key: _without_empty(item) for key, item in value.items()}
+        return {key: item for key, item in pruned.items() if item not in (None, {}, [], "", 0)}
     return [_without_empty(item) for item in value] if isinstance(value, list) else value
 
 
 async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         for line in REFUSED.strip().splitlines():
-            told = await two.cli("create", *shlex.split(line))
-            assert told.exit_code not in (0, None) and "Traceback" not in told.output, line
-            assert isinstance(told.exception, SystemExit), (line, told.exception)
+            result = await two.cli("create", *shlex.split(line))
+            assert result.exit_code not in (0, None) and "Traceback" not in result.output, line
+            assert isinstance(result.exception, SystemExit), (line, result.exception)
         assert two.ours.store.proposals == 0
 
 
@@ -145,8 +145,10 @@ async def test_create_makes_what_files_say_and_changes_nothing_that_is_there(tmp
 async def test_a_token_is_printed_bare(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
         await two("create", "sa", "robot")
-        told = await two.cli("create", "token", "robot", "--duration=1h")
-        assert (told.exit_code, told.stdout.count("."), told.stdout[-1:]) == (0, 2, told.stdout[-1:].strip()), told
+        result = await two.cli("create", "token", "robot", "--duration=1h")
+        assert (result.exit_code, result.stdout.count("."), result.stdout[-1:]) == (0, 2, result.stdout[-1:].strip()), (
+            result
+        )
 
 
 async def test_the_cluster_can_be_chosen_before_the_verb(tmp_path: Path) -> None:

@@ -22,14 +22,14 @@ async def changes(two: BothPrograms, *documents: dict[str, Any]) -> list[str]:
     text = "\n---\n".join(map(json.dumps, documents))
     theirs = await two.kubectl_on_ours("diff", "-f", "-", stdin=text, code=None)
     ours = await two.cli("diff", "-f", "-", stdin=text)
-    told = f"kubectl: {theirs}\n\norchestr8: {ours.output} {ours.exception!r}"
-    assert ours.exit_code == theirs.returncode, told
-    found, wanted = ([line for line in each.stdout.splitlines() if line[:1] in "+-"] for each in (ours, theirs))
+    transcript = f"kubectl: {theirs}\n\norchestr8: {ours.output} {ours.exception!r}"
+    assert ours.exit_code == theirs.returncode, transcript
+    changed_lines, wanted = ([line for line in each.stdout.splitlines() if line[:1] in "+-"] for each in (ours, theirs))
     own = ("+++", "---", "+  creationTimestamp", "+  uid")
-    assert [line for line in found if not line.startswith(own)] == [
+    assert [line for line in changed_lines if not line.startswith(own)] == [
         line for line in wanted if not line.startswith(own)
-    ], told
-    return found
+    ], transcript
+    return changed_lines
 
 
 async def test_it_shows_what_apply_would_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

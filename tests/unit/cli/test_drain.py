@@ -85,8 +85,8 @@ async def test_a_drain_says_which_budget_a_pod_waits_for(tmp_path: Path) -> None
         await two.put(PODS, owned("web", "ReplicaSet"))
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
         await two.patch(f"{PODS}/web/status", {"status": ready})
-        told = await two.cli("drain", "w1", "--timeout=1s")
-        assert told.exit_code == 7
+        result = await two.cli("drain", "w1", "--timeout=1s")
+        assert result.exit_code == 7
         why = "The disruption budget b needs 1 healthy pods and has 1 currently"
-        assert f"pod default/web has to wait: {why}\n" in told.stderr
-        assert f"error: still there: default/web ({why})\n" in told.stderr
+        assert f"pod default/web has to wait: {why}\n" in result.stderr
+        assert f"error: still there: default/web ({why})\n" in result.stderr

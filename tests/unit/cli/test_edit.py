@@ -53,12 +53,12 @@ async def test_what_cannot_be_done_comes_back_with_the_reason_and_is_kept(tmp_pa
     editor.chmod(0o700)
     async with both(tmp_path) as two:
         await two.put(DEPLOYMENTS, web())
-        told = await two.cli("edit", "deploy/web", editor=str(editor))
-        assert (told.exit_code, told.stdout) == (0, "deployment.apps/web edited\n"), told.output
+        result = await two.cli("edit", "deploy/web", editor=str(editor))
+        assert (result.exit_code, result.stdout) == (0, "deployment.apps/web edited\n"), result.output
         assert (tmp_path / "editor.seen").read_text().startswith("# ")
-        told = await two.cli("edit", "deploy/web", editor="/bin/sed -i s/replicas:.*/replicas:\\ y/")
-        kept = Path(told.stderr.rpartition(" ")[2].strip())
-        assert told.exit_code == 1 and "replicas: y" in kept.read_text() and kept.stat().st_mode & 0o777 == 0o600
+        result = await two.cli("edit", "deploy/web", editor="/bin/sed -i s/replicas:.*/replicas:\\ y/")
+        kept = Path(result.stderr.rpartition(" ")[2].strip())
+        assert result.exit_code == 1 and "replicas: y" in kept.read_text() and kept.stat().st_mode & 0o777 == 0o600
 
 
 async def test_what_others_change_meanwhile_stays(tmp_path: Path) -> None:
@@ -70,8 +70,8 @@ async def test_what_others_change_meanwhile_stays(tmp_path: Path) -> None:
             meanwhile = f'{kubectl} patch cm c --type=merge -p \'{{"data":{{"{key}":"x"}}}}\' >&2'
             editor.write_text(f'#!/bin/sh\nsed -i \'s/a: .*/a: "2"/\' "$1"\n{meanwhile}\n')
             editor.chmod(0o700)
-            told = await two.cli("edit", "cm/c", editor=str(editor))
-            assert told.exit_code == code, told.output
+            result = await two.cli("edit", "cm/c", editor=str(editor))
+            assert result.exit_code == code, result.output
             assert (await two.ours.made("GET", f"{CONFIG_MAPS}/c"))["data"] == data
             await two.patch(f"{CONFIG_MAPS}/c", {"data": {"a": "1"}})
 

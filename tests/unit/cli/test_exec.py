@@ -54,13 +54,13 @@ def test_options_after_the_command_belong_to_it(cli, api):
 @pytest.mark.parametrize("what", ["pod/web-1", "deploy/web", "svc/web", "sts/web"])
 def test_a_pod_behind_another_object_is_taken(cli, api, what):
     selector = {"app": "web"}
-    for group, plural, found in (
+    for group, plural, spec_selector in (
         ("api/v1", "services", selector),
         ("apis/apps/v1", "deployments", {"matchLabels": selector}),
         ("apis/apps/v1", "statefulsets", {"matchLabels": selector}),
     ):
-        document = {"kind": "Service" if found is selector else "Other", "metadata": {"name": "web"}}
-        api.put(f"/{group}/namespaces/default/{plural}/web", {**document, "spec": {"selector": found}})
+        document = {"kind": "Service" if spec_selector is selector else "Other", "metadata": {"name": "web"}}
+        api.put(f"/{group}/namespaces/default/{plural}/web", {**document, "spec": {"selector": spec_selector}})
     api.shell = lambda heard: [b"\x01x", ended()]
     assert cli.ok(f"exec {what} -- true") == "x"
     path, _, query = api.requests[-1][1].partition("?")

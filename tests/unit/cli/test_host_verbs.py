@@ -155,8 +155,8 @@ def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_p
     assert not (tmp_path / "master.d").exists(), "a mistake changes nothing"
     ok(*words, "--address", "10.0.0.1", home=tmp_path)
     assert contexts_in(b) == ("orchestr8", {"kind-a", "orchestr8"}) and not a.exists()
-    found = config.load_master(settings)
-    assert (found.network.cluster_cidr, found.master.address) == ("10.80.0.0/16", "10.0.0.1")
+    master_config = config.load_master(settings)
+    assert (master_config.network.cluster_cidr, master_config.master.address) == ("10.80.0.0/16", "10.0.0.1")
     servers = yaml.safe_load(b.read_text())["clusters"][0]["cluster"]["extensions"][0]["extension"]["servers"]
     assert servers == ["https://127.0.0.1:6443", "https://10.0.0.1:6443"]
 
@@ -188,23 +188,23 @@ def desk_of(folder, members, now=None):
     )
     bootstrap = BootstrapTokens(folder / "bootstrap-tokens")
     desk = CertificateService(authority, Founders(members), NoQuorum(), Clock(), system_name_generator(), bootstrap)
-    told = threading.Event()
-    found = {}
+    started = threading.Event()
+    shared = {}
 
     async def body():
         async with trio.open_nursery() as nursery:
-            found["scope"] = nursery.cancel_scope
-            found["token"] = trio.lowlevel.current_trio_token()
-            found["address"] = await nursery.start(serve, tls, "127.0.0.1:0", desk.service())
-            told.set()
+            shared["scope"] = nursery.cancel_scope
+            shared["token"] = trio.lowlevel.current_trio_token()
+            shared["address"] = await nursery.start(serve, tls, "127.0.0.1:0", desk.service())
+            started.set()
 
     thread = threading.Thread(target=trio.run, args=(body,))
     thread.start()
-    assert told.wait(10)
+    assert started.wait(10)
     try:
-        yield found["address"]
+        yield shared["address"]
     finally:
-        found["token"].run_sync_soon(found["scope"].cancel)
+        shared["token"].run_sync_soon(shared["scope"].cancel)
         thread.join()
 
 

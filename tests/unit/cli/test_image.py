@@ -37,8 +37,8 @@ def loaded(*on: str, names: tuple[str, ...] = ("docker.io/library/web:1",)) -> d
 
 
 def puts(api: Any) -> list[tuple[str, dict[str, list[str]], Any]]:
-    found = [(urlsplit(target), body) for how, target, body in api.requests if how == "PUT"]
-    return [(where.path, parse_qs(where.query), body) for where, body in found]
+    uploads = [(urlsplit(target), body) for how, target, body in api.requests if how == "PUT"]
+    return [(where.path, parse_qs(where.query), body) for where, body in uploads]
 
 
 def test_load_asks_how_much_a_node_has_and_sends_only_what_is_missing(cli, api, file):

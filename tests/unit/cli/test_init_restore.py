@@ -21,8 +21,8 @@ def test_workers_find_a_master_at_an_address_that_is_new_to_them(
 ) -> None:
     state = build.state()
     contents = archive.Contents(ca_pem=b"", ca_key_pem=b"", members={}, network={})
-    found = archive.Verified(header=build.header(state), contents=contents, digest="", chunks=1, objects=state.count)
-    print_restored(NewCluster(found, {"m1": "10.9.0.1:7443"}, None), "m1", tmp_path / "master.toml")
+    verified = archive.Verified(header=build.header(state), contents=contents, digest="", chunks=1, objects=state.count)
+    print_restored(NewCluster(verified, {"m1": "10.9.0.1:7443"}, None), "m1", tmp_path / "master.toml")
     (line,) = re.findall(r"^ *(printf .*)$", capsys.readouterr().out, re.MULTILINE)
     folder = tmp_path / "worker.d"
     folder.mkdir()

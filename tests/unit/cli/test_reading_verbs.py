@@ -112,8 +112,8 @@ async def test_explain(tmp_path: Path) -> None:
             await two("explain", "--recursive", *path.split())
         for path in ("pods.spec.containers", "deploy.spec", "svc.spec.ports.port", "clustersettings.spec"):
             await two("explain", path)
-        told = await two.cli("explain", "cm.nope")
-        assert told.exit_code == 1 and '"nope" does not exist' in told.stderr
+        result = await two.cli("explain", "cm.nope")
+        assert result.exit_code == 1 and '"nope" does not exist' in result.stderr
 
 
 async def test_every_served_version_can_be_named(tmp_path: Path) -> None:

@@ -60,9 +60,9 @@ class Host:
 
         async def read() -> tuple[int, tuple[str, ...], bool]:
             async with FolderDisk(self.data / "raft") as disk:
-                found = await recover(disk, "m1", founding_members(MEMBERS))
-                kept = found.state.view().stored("ConfigMap", "default", "kept") is not None
-                return found.founding.members.epoch, found.founding.members.voters, kept
+                recovered = await recover(disk, "m1", founding_members(MEMBERS))
+                kept = recovered.state.view().stored("ConfigMap", "default", "kept") is not None
+                return recovered.founding.members.epoch, recovered.founding.members.voters, kept
 
         return trio.run(read)
 

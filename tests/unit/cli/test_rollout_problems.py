@@ -75,7 +75,7 @@ def test_masters_of_before_do_not_know_the_reason(cli, api, stuck):
 def test_a_rollout_needs_no_kind_where_a_name_is_enough(cli, api):
     api.put(f"{DEPLOYMENTS}/web", deployment())
     assert "rolled out" in cli.ok("rollout status web")
-    told = cli("rollout status wob").stderr
-    assert "no Deployment, StatefulSet or DaemonSet wob" in told and len(told) < 300
+    stderr = cli("rollout status wob").stderr
+    assert "no Deployment, StatefulSet or DaemonSet wob" in stderr and len(stderr) < 300
     api.put("/apis/apps/v1/namespaces/default/daemonsets/web", {"kind": "DaemonSet", "metadata": {"name": "web"}})
     assert "say which, deployment.apps/web or daemonset.apps/web" in cli("rollout status web").stderr

@@ -88,8 +88,11 @@ async def test_what_makes_no_sense_is_refused(tmp_path: Path) -> None:
         await two.put(PODS, pod("many"))
         before = two.ours.store.proposals
         for line in REFUSED.strip().splitlines():
-            told = await two.cli(*line.split())
-            assert isinstance(told.exception, SystemExit) and told.exit_code not in (0, None), (line, told.exception)
+            result = await two.cli(*line.split())
+            assert isinstance(result.exception, SystemExit) and result.exit_code not in (0, None), (
+                line,
+                result.exception,
+            )
         assert two.ours.store.proposals == before
 
 

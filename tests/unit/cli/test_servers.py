@@ -12,7 +12,7 @@ PATH = "/orchestr8/v1/masters"
 STATUS = "/orchestr8/v1/status"
 
 
-def told(api: api_server.ApiServer, *addresses: str, mark: str) -> None:
+def set_masters(api: api_server.ApiServer, *addresses: str, mark: str) -> None:
     """What ``api`` answers from now on about the masters."""
     api.canned[("GET", PATH)] = (200, {"masters": [{"name": a, "role": "voter", "address": a} for a in addresses]})
     api.canned[("GET", STATUS)] = (200, {"quorum": True, "masters": [], "warnings": []})
@@ -24,7 +24,7 @@ def asked(api: api_server.ApiServer) -> int:
 
 
 def test_a_kubeconfig_survives_that_every_master_it_names_has_gone(api: api_server.ApiServer, tmp_path) -> None:
-    told(api, "127.0.0.1:7443", mark="one")
+    set_masters(api, "127.0.0.1:7443", mark="one")
     with api_server.serving(api) as old:
         cli = Cli(api, write_kubeconfig(tmp_path / "config", [old]), tmp_path)
         cli.ok("status")
@@ -36,18 +36,18 @@ def test_a_kubeconfig_survives_that_every_master_it_names_has_gone(api: api_serv
 
 
 def test_the_masters_are_asked_for_when_their_mark_changes_and_not_otherwise(cli, api) -> None:
-    told(api, "127.0.0.1:7443", mark="one")
+    set_masters(api, "127.0.0.1:7443", mark="one")
     for _ in range(3):
         cli.ok("status")
     assert asked(api) == 1
-    told(api, "127.0.0.1:7443", "127.0.0.2:7443", mark="two")
+    set_masters(api, "127.0.0.1:7443", "127.0.0.2:7443", mark="two")
     for _ in range(3):
         cli.ok("status")
     assert asked(api) == 2
 
 
 def test_a_dead_server_is_not_tried_again_first_for_a_while(api: api_server.ApiServer, tmp_path) -> None:
-    told(api, mark="")
+    set_masters(api, mark="")
     with api_server.serving(api) as address:
         cli = Cli(api, write_kubeconfig(tmp_path / "config", ["https://127.0.0.1:1", address]), tmp_path)
         cli.ok("status")
@@ -56,13 +56,13 @@ def test_a_dead_server_is_not_tried_again_first_for_a_while(api: api_server.ApiS
 
 
 def test_whoever_may_not_list_the_masters_is_served_all_the_same(cli, api) -> None:
-    told(api, mark="one")
+    set_masters(api, mark="one")
     api.canned[("GET", PATH)] = (403, api_server.status(403, "Forbidden", "no"))
     cli.ok("status")
 
 
 def test_they_are_learnt_as_well_after_files_were_copied(cli, api, tmp_path) -> None:
-    told(api, "127.0.0.1:7443", mark="one")
+    set_masters(api, "127.0.0.1:7443", mark="one")
     (tmp_path / "file").write_text("x")
     api.shell = lambda heard: [ended()] if "stdin" not in api.requests[-1][1] or heard[-1:] == [b"\xff\x00"] else []
     cli.ok(f"cp {tmp_path}/file web-1:/tmp/")

@@ -175,12 +175,12 @@ def test_every_verb_is_tried():
 @pytest.mark.parametrize("refuses", [False, True], ids=["answers", "refusals"])
 def test_no_verb_passes_on_what_a_terminal_obeys(hostile, tmp_path, monkeypatch, refuses):
     hostile.refuses = refuses
-    told = {}
+    outputs = {}
     for verb, line in LINES.items():
-        told[verb] = typed(line.format(home=tmp_path), monkeypatch)
-        allowed = told[verb].replace("\x1b[35mred", "") if verb in ("logs", "run") else told[verb]
+        outputs[verb] = typed(line.format(home=tmp_path), monkeypatch)
+        allowed = outputs[verb].replace("\x1b[35mred", "") if verb in ("logs", "run") else outputs[verb]
         assert not OBEYED.search(allowed), (verb, allowed)
-    heard = [verb for verb, text in told.items() if "title" in text]
+    heard = [verb for verb, text in outputs.items() if "title" in text]
     assert len(heard) > (25 if refuses else 8), heard
 
 
@@ -189,12 +189,12 @@ def test_a_pipe_gets_every_byte_of_a_log_and_json_that_needs_no_care(hostile, ca
         with pytest.raises(SystemExit), pytest.MonkeyPatch.context() as patch:
             patch.setattr(sys, "argv", ["orchestr8", *line.split()])
             main.run()
-        told = capfdbinary.readouterr().out
+        output = capfdbinary.readouterr().out
         if line == "logs web":
-            assert told == f"said {HOSTILE}\n".encode()
+            assert output == f"said {HOSTILE}\n".encode()
         else:
-            assert not OBEYED.search(told.decode())
-            assert json.loads(told)["metadata"]["name"] == f"web{HOSTILE}"
+            assert not OBEYED.search(output.decode())
+            assert json.loads(output)["metadata"]["name"] == f"web{HOSTILE}"
 
 
 def test_names_without_end_are_cut(monkeypatch):
@@ -211,6 +211,6 @@ def test_what_strangers_say_is_harmless_in_the_log_of_a_foreground_master(monkey
         logs.get_logger().warning("join refused", name=HOSTILE, reason=30_000 * "x")
         structlog.reset_defaults()
         structlog.contextvars.clear_contextvars()
-    told = b"".join(got).decode()
-    assert "join refused" in told and "title" in told and "(30000 characters)" in told
-    assert not OBEYED.search(told.replace("\x1b[35m", "")), told
+    output = b"".join(got).decode()
+    assert "join refused" in output and "title" in output and "(30000 characters)" in output
+    assert not OBEYED.search(output.replace("\x1b[35m", "")), output

@@ -96,9 +96,9 @@ def test_names_are_for_scripts(cli, two_pods):
 
 @pytest.mark.parametrize("what", ["pod/web-1", "pods"])
 def test_who_manages_which_field_is_for_programs(cli, api, what):
-    found = pod("web-1")
-    found["metadata"]["managedFields"] = [{"manager": "me"}]
-    api.put(f"{PODS}/web-1", found)
+    web_pod = pod("web-1")
+    web_pod["metadata"]["managedFields"] = [{"manager": "me"}]
+    api.put(f"{PODS}/web-1", web_pod)
     assert "managedFields" not in cli.ok(f"get {what} -o yaml")
 
 
@@ -501,9 +501,9 @@ def test_logs_come_from_the_pods_container(cli, api):
 def test_logs_of_a_deployment_mark_each_pods_lines(cli, api):
     api.put(f"{DEPLOYMENTS}/web", deployment())
     for number in (1, 2):
-        found = pod(f"web-{number}", spec={"containers": [{"name": "c"}]})
-        found["metadata"]["labels"] = {"app": "web"}
-        api.put(f"{PODS}/web-{number}", found)
+        web_pod = pod(f"web-{number}", spec={"containers": [{"name": "c"}]})
+        web_pod["metadata"]["labels"] = {"app": "web"}
+        api.put(f"{PODS}/web-{number}", web_pod)
         api.canned[("GET", f"{PODS}/web-{number}/log")] = (200, b"line\n")
     assert sorted(cli.ok("logs deploy/web").splitlines()) == ["[web-1/c] line", "[web-2/c] line"]
 
@@ -538,8 +538,10 @@ def test_status_shows_masters_nodes_and_pods(cli, api):
 
 
 def test_status_answers_without_a_quorum_and_says_so(cli, api):
-    told = cluster_status(quorum=False, leader=None, ageSeconds=12.5, warnings=["no quorum: start the missing masters"])
-    api.canned[("GET", "/orchestr8/v1/status")] = (200, told)
+    status = cluster_status(
+        quorum=False, leader=None, ageSeconds=12.5, warnings=["no quorum: start the missing masters"]
+    )
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, status)
     result = cli("status")
     assert result.exit_code == 0
     assert "without a quorum: as m1 knows it, last heard of the others 12.5 s ago" in result.stdout
@@ -642,17 +644,20 @@ def test_describe_says_when_a_cron_job_runs(cli, api):
         "/apis/batch/v1/namespaces/default/cronjobs/tick",
         {"kind": "CronJob", "metadata": {"name": "tick"}, "spec": spec, "status": status},
     )
-    told = "State:      suspended, @daily in UTC, 1 active, last run for 2026-01-01T03:00:00Z"
-    assert told in cli.ok("describe cj tick")
+    state_line = "State:      suspended, @daily in UTC, 1 active, last run for 2026-01-01T03:00:00Z"
+    assert state_line in cli.ok("describe cj tick")
 
 
 def test_apply_waits_for_the_end_of_a_job(cli, api):
     manifest = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "sum"}, "spec": {}}
-    for kind, code, told in (("Complete", 0, "job sum is complete"), ("Failed", 1, "see why: orchestr8 logs job/sum")):
+    for kind, code, expected in (
+        ("Complete", 0, "job sum is complete"),
+        ("Failed", 1, "see why: orchestr8 logs job/sum"),
+    ):
         status = {"conditions": [{"type": kind, "status": "True"}]}
         api.put(f"{JOBS}/sum", {**manifest, "metadata": {"name": "sum", "namespace": "default"}, "status": status})
         result = cli("apply -f - --wait", json.dumps(manifest))
-        assert result.exit_code == code and told in result.output
+        assert result.exit_code == code and expected in result.output
 
 
 def test_events_go_on_with_what_happens(cli, api, monkeypatch):
@@ -669,8 +674,10 @@ def test_events_go_on_with_what_happens(cli, api, monkeypatch):
         }
 
     api.put("/api/v1/namespaces/default/events/first", event("first"))
-    told = [{"type": "ADDED", "object": event(name, kind)} for name, kind in (("new", "Normal"), ("bad", "Warning"))]
-    answers = ["\n".join(map(json.dumps, told)).encode() + b"\n", b'{"type":"ERROR","object":{"code":403}}\n']
+    watch_events = [
+        {"type": "ADDED", "object": event(name, kind)} for name, kind in (("new", "Normal"), ("bad", "Warning"))
+    ]
+    answers = ["\n".join(map(json.dumps, watch_events)).encode() + b"\n", b'{"type":"ERROR","object":{"code":403}}\n']
     plain = api.answer
     monkeypatch.setattr(
         api, "answer", lambda *asked: (200, answers.pop(0)) if "watch=true" in asked[1] else plain(*asked)

@@ -28,27 +28,27 @@ def image() -> Image:
 
 def only(path: Path) -> Found:
     with Archive(path) as archive:
-        (found,) = archive.images()
-        for part in found.parts:  # in pieces, from anywhere
+        (image,) = archive.images()
+        for part in image.parts:  # in pieces, from anywhere
             whole = archive.piece(part, 0, part.size_bytes + 9)
             assert len(whole) == part.size_bytes
             assert archive.piece(part, 5, 7) == whole[5:12]
-    return found
+    return image
 
 
 def test_an_oci_archive_keeps_its_digests(tmp_path: Path, image: Image) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
-    found = only(tmp_path / "a.tar")
-    assert found.names == (NAME,)
-    assert found.parts[0].digest == image.digest
-    assert {part.digest for part in found.parts[1:]} == set(image.blobs)
+    archived = only(tmp_path / "a.tar")
+    assert archived.names == (NAME,)
+    assert archived.parts[0].digest == image.digest
+    assert {part.digest for part in archived.parts[1:]} == set(image.blobs)
 
 
 def test_a_docker_archive_gets_a_manifest_of_its_own(tmp_path: Path, image: Image) -> None:
     archives.docker(tmp_path / "a.tar", image, NAME)
-    found = only(tmp_path / "a.tar")
-    manifest = json.loads(found.parts[0].data)
-    assert [layer["digest"] for layer in manifest["layers"]] == [part.digest for part in found.parts[2:]]
+    archived = only(tmp_path / "a.tar")
+    manifest = json.loads(archived.parts[0].data)
+    assert [layer["digest"] for layer in manifest["layers"]] == [part.digest for part in archived.parts[2:]]
     assert {layer["mediaType"] for layer in manifest["layers"]} == {"application/vnd.oci.image.layer.v1.tar"}
     assert [layer["digest"] for layer in manifest["layers"]] == json.loads(
         image.blobs[json.loads(image.manifest)["config"]["digest"]]
@@ -111,8 +111,8 @@ def test_what_is_no_image_is_refused_with_what_to_give_instead(tmp_path: Path) -
 
 def test_a_part_that_two_layers_share_is_sent_once(tmp_path: Path, image: Image) -> None:
     archives.oci(tmp_path / "a.tar", image, NAME)
-    found = only(tmp_path / "a.tar")
-    assert unique((*found.parts, *found.parts)) == found.parts
+    archived = only(tmp_path / "a.tar")
+    assert unique((*archived.parts, *archived.parts)) == archived.parts
 
 
 @pytest.mark.parametrize(

@@ -23,16 +23,16 @@ metadata:
 
 
 def test_each_object_knows_its_file_and_line():
-    found = parse(WEB, "web.yaml")
-    assert [(each.where, each.name, each.namespace) for each in found] == [
+    manifests = parse(WEB, "web.yaml")
+    assert [(each.where, each.name, each.namespace) for each in manifests] == [
         ("web.yaml:1", "a", ""),
         ("web.yaml:7", "b", "prod"),
     ]
 
 
 def test_json_is_read_too():
-    (found,) = parse(b'{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}', "a.json")
-    assert (found.api_version, found.kind, found.name) == ("v1", "Pod", "a")
+    (manifest,) = parse(b'{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}', "a.json")
+    assert (manifest.api_version, manifest.kind, manifest.name) == ("v1", "Pod", "a")
 
 
 def test_a_list_is_its_items():
@@ -63,9 +63,9 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_files_hold_objects_in_many_ways(form):
-    text, found = FORMS[form]
+    text, expected = FORMS[form]
     read = parse(text.encode(), "x")
-    assert [f"{each.name}:{each.where.partition(':')[2]}" for each in read] == found
+    assert [f"{each.name}:{each.where.partition(':')[2]}" for each in read] == expected
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -95,8 +95,8 @@ STRANGERS = {
 
 @pytest.mark.parametrize("name", STRANGERS)
 def test_a_file_of_another_program_is_called_by_its_name(name):
-    text, told = STRANGERS[name]
-    with pytest.raises(ManifestError, match=told):
+    text, message = STRANGERS[name]
+    with pytest.raises(ManifestError, match=message):
         parse(text.encode(), name)
 
 

@@ -80,9 +80,9 @@ RELEASED_VALUES = {
 
 
 def example() -> str:
-    found = re.search(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    assert found is not None
-    return found[1]
+    match = re.search(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    assert match is not None
+    return match[1]
 
 
 async def test_the_pages_example_does_what_the_page_says(tmp_path: Path) -> None:
@@ -122,20 +122,20 @@ def test_what_was_released_still_takes_the_same_arguments(name: str) -> None:
     today = list(inspect.signature(now).parameters.values())
     for index, known in enumerate(then.parameters.values()):
         if known.kind is known.KEYWORD_ONLY:
-            found = next(each for each in today if each.name == known.name)
+            parameter = next(each for each in today if each.name == known.name)
         else:
-            found = today[index]
-            assert found.kind is known.kind
-        assert found.name == known.name
-        assert known.default is known.empty or found.default == known.default
+            parameter = today[index]
+            assert parameter.kind is known.kind
+        assert parameter.name == known.name
+        assert known.default is known.empty or parameter.default == known.default
     others = [each for each in today if each.name not in then.parameters and each.kind is not each.VAR_KEYWORD]
     assert [each.name for each in others if each.default is each.empty] == []
 
 
 @pytest.mark.parametrize("module", RELEASED_VALUES)
 def test_constants_that_were_released_are_there(module: str) -> None:
-    found = import_module(f"orchestr8.client.{module}")
-    assert [name for name in RELEASED_VALUES[module] if not hasattr(found, name)] == []
+    imported = import_module(f"orchestr8.client.{module}")
+    assert [name for name in RELEASED_VALUES[module] if not hasattr(imported, name)] == []
 
 
 def test_a_program_that_imports_the_package_alone_loads_no_models() -> None:

@@ -22,12 +22,12 @@ NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
 
 names = st.sampled_from(["a", "b", "c", "d"])
 env = st.dictionaries(names, st.sampled_from(["1", "2"]), max_size=3).map(
-    lambda found: [{"name": name, "value": value} for name, value in found.items()]
+    lambda variables: [{"name": name, "value": value} for name, value in variables.items()]
 )
 containers = st.dictionaries(names, st.tuples(st.sampled_from(["i:1", "i:2"]), env), min_size=1, max_size=3).map(
-    lambda found: [
+    lambda by_name: [
         {"name": name, "image": image, **({"env": variables} if variables else {})}
-        for name, (image, variables) in found.items()
+        for name, (image, variables) in by_name.items()
     ]
 )
 manifests = st.builds(

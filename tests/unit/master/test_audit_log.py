@@ -33,7 +33,7 @@ async def api() -> Api:
 
 
 @pytest.mark.parametrize(
-    ("who", "method", "path", "body", "told"),
+    ("who", "method", "path", "body", "expected"),
     [
         (ADMIN, "POST", MAPS, config_map("c", x="secret"), ("create", "configmaps", "c", 201)),
         (STRANGER, "DELETE", f"{MAPS}/c", None, ("delete", "configmaps", "c", 403)),
@@ -46,25 +46,25 @@ async def api() -> Api:
     ],
 )
 async def test_changes_and_reads_of_secrets_are_on_record_without_what_is_in_them(
-    api: Api, who: ClientCertificate | None, method: str, path: str, body: Any, told: tuple[Any, ...] | None
+    api: Api, who: ClientCertificate | None, method: str, path: str, body: Any, expected: tuple[Any, ...] | None
 ) -> None:
     api.store.put(Secret(metadata=ObjectMeta(name="key", namespace="default"), data={"x": b"y"}))
-    async with recorded(api) as found:
+    async with recorded(api) as entries:
         answer = await api.call(method, path, body, who=who)
-    if told is None:
-        assert not found
+    if expected is None:
+        assert not entries
         return
-    (entry,) = found
+    (entry,) = entries
     assert who is not None and entry["user"] == who.common_name
-    assert (entry["verb"], entry["resource"], entry.get("name", ""), entry["code"]) == told
+    assert (entry["verb"], entry["resource"], entry.get("name", ""), entry["code"]) == expected
     assert entry["id"] == answer.headers["audit-id"]
     assert entry.get("path", "") == (path if path.startswith(PROXY) else "")
-    if told[3] < 300:
+    if expected[3] < 300:
         assert entry["revision"] == int(answer.value["metadata"]["resourceVersion"])
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "told"),
+    ("method", "path", "expected"),
     [
         ("GET", "volumes/default/data/backup", ("backup", "volumes", "default", "data")),
         ("GET", "volumes/default/data/restore", ("restore", "volumes", "default", "data")),
@@ -76,21 +76,21 @@ async def test_changes_and_reads_of_secrets_are_on_record_without_what_is_in_the
     ],
 )
 async def test_our_own_paths_are_recorded_by_what_they_do(
-    api: Api, method: str, path: str, told: tuple[str, ...] | None
+    api: Api, method: str, path: str, expected: tuple[str, ...] | None
 ) -> None:
-    async with recorded(api) as found:
+    async with recorded(api) as entries:
         await api.call(method, f"/orchestr8/v1/{path}", who=STRANGER)
     names = ("verb", "resource", "namespace", "name")
-    assert [tuple(entry.get(name, "") for name in names) for entry in found] == ([told] if told else [])
-    assert all((entry["code"], entry["path"]) == (403, f"/orchestr8/v1/{path}") for entry in found)
+    assert [tuple(entry.get(name, "") for name in names) for entry in entries] == ([expected] if expected else [])
+    assert all((entry["code"], entry["path"]) == (403, f"/orchestr8/v1/{path}") for entry in entries)
 
 
 async def test_whoever_may_not_ask_in_anothers_name_is_on_record_also_for_a_read(api: Api) -> None:
-    async with recorded(api) as found:
+    async with recorded(api) as entries:
         await api.call("GET", MAPS, who=STRANGER, impersonate_user="root")
-    (entry,) = found
-    told = (entry["user"], entry["verb"], entry["resource"], entry["name"], entry["path"], entry["code"])
-    assert told == ("eve", "impersonate", "users", "root", MAPS, 403)
+    (entry,) = entries
+    fields = (entry["user"], entry["verb"], entry["resource"], entry["name"], entry["path"], entry["code"])
+    assert fields == ("eve", "impersonate", "users", "root", MAPS, 403)
 
 
 @pytest.mark.parametrize(
@@ -105,23 +105,23 @@ async def test_whoever_may_not_ask_in_anothers_name_is_on_record_also_for_a_read
 )
 async def test_what_is_only_tried_is_marked(api: Api, method: str, path: str, body: Any, dry: bool) -> None:
     api.store.put(Secret(metadata=ObjectMeta(name="key", namespace="default")))
-    async with recorded(api) as found:
+    async with recorded(api) as entries:
         await api.call(method, path, body)
-    assert [entry.get("dryRun", False) for entry in found] == [dry]
+    assert [entry.get("dryRun", False) for entry in entries] == [dry]
 
 
 @asynccontextmanager
 async def recorded(api: Api) -> AsyncIterator[list[dict[str, Any]]]:
     """Yield the entries; they are complete at the end of the block."""
     written: list[bytes] = []
-    found: list[dict[str, Any]] = []
+    entries: list[dict[str, Any]] = []
     audit = AuditLog(written.append)
     api.handler = ApiHandler(dataclasses.replace(api.deps, audit=audit))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(audit.run)
-        yield found
+        yield entries
         nursery.cancel_scope.cancel()
-    found += [json.loads(line) for line in b"".join(written).splitlines()]
+    entries += [json.loads(line) for line in b"".join(written).splitlines()]
 
 
 def entry(number: int, clock: Any) -> AuditEntry:
@@ -145,5 +145,5 @@ def test_full_files_are_put_aside_and_the_oldest_goes(tmp_path: Path) -> None:
     files = RotatingFile(tmp_path / "audit", max_bytes=10, max_files=3)
     for number in range(5):
         files.write(b"line %d\n" % number)
-    found = {file.name: file.read_text() for file in (tmp_path / "audit").iterdir()}
-    assert found == {FILE_NAME: "line 4\n", f"{FILE_NAME}.1": "line 3\n", f"{FILE_NAME}.2": "line 2\n"}
+    contents = {file.name: file.read_text() for file in (tmp_path / "audit").iterdir()}
+    assert contents == {FILE_NAME: "line 4\n", f"{FILE_NAME}.1": "line 3\n", f"{FILE_NAME}.2": "line 2\n"}

@@ -26,27 +26,27 @@ def test_what_the_way_there_and_back_explains_is_no_difference(theirs: float, ah
 def test_clocks_that_are_more_than_five_seconds_apart_are_shown() -> None:
     assert skew_warnings({"m1": 0.0}, NOON) == []
     assert skew_warnings({"m1": 0.0, "m2": 2.0, "m3": -3.0}, NOON) == []
-    (told,) = skew_warnings({"m1": 0.0, "m3": -3600.0, "m2": 2.0}, NOON)
-    assert "3602 s apart (m1 2026-11-24 12:00:00, m2 2026-11-24 12:00:02, m3 2026-11-24 11:00:00, UTC)" in told
+    (warning,) = skew_warnings({"m1": 0.0, "m3": -3600.0, "m2": 2.0}, NOON)
+    assert "3602 s apart (m1 2026-11-24 12:00:00, m2 2026-11-24 12:00:02, m3 2026-11-24 11:00:00, UTC)" in warning
 
 
 async def test_status_tells_of_a_clock_that_is_an_hour_wrong_at_every_master(autojump_clock: MockClock) -> None:
     async with world_of(seed=1, masters=3, workers=0) as world:
 
-        async def told(master: str) -> list[str]:
+        async def clock_warnings(master: str) -> list[str]:
             deps = world.masters[master].deps
             assert deps is not None
-            found = await deps.status_fn()
-            return [each for each in found["warnings"] if "clocks" in each]
+            status = await deps.status_fn()
+            return [each for each in status["warnings"] if "clocks" in each]
 
         async def until(differ: bool) -> None:
             with trio.fail_after(30):
-                while {bool(await told(name)) for name in world.masters} != {differ}:  # noqa: ASYNC110 - virtual
+                while {bool(await clock_warnings(name)) for name in world.masters} != {differ}:  # noqa: ASYNC110 - virtual
                     await trio.sleep(0.5)
 
         world.masters["m2"].clock.step_seconds = 3600.0
         await until(differ=True)
-        assert "3600 s apart" in "".join(await told("m1"))
+        assert "3600 s apart" in "".join(await clock_warnings("m1"))
         world.masters["m2"].clock.step_seconds = 0.0
         await until(differ=False)
 
@@ -61,10 +61,10 @@ async def test_a_port_that_a_firewall_drops_is_told_with_the_command_and_looked_
         return (host, port) not in {(each, 6443) for each in dropped}
 
     ports, masters = ApiPortChecks(6443, reach), {"m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}
-    (told,) = await ports.warnings(masters)
-    assert told.startswith("m2 is reached") and "ufw allow 6443/tcp" in told
+    (warning,) = await ports.warnings(masters)
+    assert warning.startswith("m2 is reached") and "ufw allow 6443/tcp" in warning
     dropped.clear()
-    assert await ports.warnings(masters) == [told]
+    assert await ports.warnings(masters) == [warning]
     await trio.sleep(60)
     assert await ports.warnings(masters) == []
 

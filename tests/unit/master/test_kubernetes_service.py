@@ -19,9 +19,9 @@ def carried_out(world: World, *masters: str) -> None:
 
 
 def endpoints(world: World) -> list[str]:
-    found = world.get(EndpointSlice, "kubernetes", "default")
-    assert isinstance(found, EndpointSlice)
-    return [endpoint.addresses[0] for endpoint in found.endpoints]
+    endpoint_slice = world.get(EndpointSlice, "kubernetes", "default")
+    assert isinstance(endpoint_slice, EndpointSlice)
+    return [endpoint.addresses[0] for endpoint in endpoint_slice.endpoints]
 
 
 @pytest.mark.conformance("Kubernetes Service", "kubernetes.default Endpoints and EndpointSlices")
@@ -60,5 +60,5 @@ async def test_it_is_found_among_the_services_of_all_namespaces() -> None:
     api = Api()
     for write in decide(api.store.view(), ("10.0.0.1:7443",), 6443, CIDR).writes:
         api.store.put(write.obj)
-    found = (await api.made("GET", "/api/v1/services"))["items"]
-    assert ("default", "kubernetes") in {(each["metadata"]["namespace"], each["metadata"]["name"]) for each in found}
+    services = (await api.made("GET", "/api/v1/services"))["items"]
+    assert ("default", "kubernetes") in {(each["metadata"]["namespace"], each["metadata"]["name"]) for each in services}

@@ -23,8 +23,8 @@ async def test_a_new_master_is_admitted_as_a_learner_by_any_other(autojump_clock
         await cluster.wait_leader()
         for name in cluster.members:
             with trio.fail_after(5):
-                told = await of(cluster, name).admit("m4", "m4:7443", held=held)
-            assert told == {**cluster.members, "m4": "m4:7443"}
+                members = await of(cluster, name).admit("m4", "m4:7443", held=held)
+            assert members == {**cluster.members, "m4": "m4:7443"}
         assert cluster.stores["m1"].members().members["m4"] == Member(INVITED, "m4:7443", voter=False, held=held)
 
 

@@ -111,8 +111,8 @@ def test_a_node_under_pressure_is_named_and_what_nodes_use_is_shown() -> None:
     view = holding(msgspec.structs.replace(pressed, status=status), node("w2", "True"))
     use = NodeUsage(at=1.0, window_seconds=10.0, cpu_nanocores=500_000_000, memory_bytes=1024)
     answer = cluster_status(LEADER, MEMBERS, ALL_THERE, view, {"w1": use})
-    told, silent = answer["nodes"]
-    assert (told["cpuMillis"], told["cpuMillisAllocatable"], told["memoryBytes"]) == (500, 2000, 1024)
+    reporting, silent = answer["nodes"]
+    assert (reporting["cpuMillis"], reporting["cpuMillisAllocatable"], reporting["memoryBytes"]) == (500, 2000, 1024)
     assert silent["cpuMillis"] is None
     assert answer["warnings"] == [
         "node w1 is under pressure (DiskPressure), new pods are kept off: orchestr8 describe node w1"
@@ -175,8 +175,8 @@ def test_each_masters_version_is_shown_as_far_as_it_was_told() -> None:
 )
 def test_what_is_wrong_with_a_master_is_told_with_the_command_that_mends_it(members, progress, warning) -> None:
     raft = replace(LEADER, members=members.addresses, voters=members.voters, connected=("m2", "m3", "m4"))
-    (told,) = master_list(raft, members, progress)["warnings"]
-    assert warning in told and ("orchestr8 master" in told)
+    (message,) = master_list(raft, members, progress)["warnings"]
+    assert warning in message and ("orchestr8 master" in message)
 
 
 def test_a_learner_that_shall_only_follow_is_no_reason_to_worry() -> None:
@@ -214,8 +214,10 @@ def test_the_network_line_says_plainly_that_traffic_is_not_encrypted() -> None:
 def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are_named() -> None:
     spec = ServiceSpec(external_ips=("192.0.2.1",))
     old = Service(metadata=ObjectMeta(name="web", namespace="default"), spec=spec)
-    (told,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old))["warnings"]
-    assert told.startswith("Service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the")
+    (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old))["warnings"]
+    assert warning.startswith(
+        "Service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the"
+    )
 
 
 def test_what_a_node_cannot_do_in_an_encrypted_cluster_is_a_warning() -> None:

@@ -30,22 +30,22 @@ def test_without_a_majority_the_alarm_says_that_writes_are_refused() -> None:
 
 
 def test_equal_states_raise_none_and_are_told_with_their_age() -> None:
-    told = cluster_status(replace(LEADER, audit=AGREES), MEMBERS, None, holding())
-    assert told["alarms"] == []
-    assert told["store"]["selfCheck"] == {"secondsAgo": 2.0, "index": 9, "odd": [], "undecided": []}
+    status = cluster_status(replace(LEADER, audit=AGREES), MEMBERS, None, holding())
+    assert status["alarms"] == []
+    assert status["store"]["selfCheck"] == {"secondsAgo": 2.0, "index": 9, "odd": [], "undecided": []}
     assert cluster_status(LEADER, MEMBERS, None, holding())["store"]["selfCheck"] is None
 
 
 @pytest.mark.parametrize(("behind", "now"), [(True, "does not vote until"), (False, "it has caught up")])
 def test_a_master_with_an_old_copy_of_its_disk_is_named(behind: bool, now: str) -> None:
-    found = StaleDisk("m3", last_index=8, acknowledged_index=29, is_behind=behind)
+    stale_disk = StaleDisk("m3", last_index=8, acknowledged_index=29, is_behind=behind)
     (warning,) = (
         text
-        for text in cluster_status(replace(LEADER, stale_disks=(found,)), MEMBERS, None, holding())["warnings"]
+        for text in cluster_status(replace(LEADER, stale_disks=(stale_disk,)), MEMBERS, None, holding())["warnings"]
         if "old copy" in text
     )
     assert warning.startswith("m3 was started") and "entry 8" in warning and "29" in warning and now in warning
-    (said,) = store_health.stale_disk_events([found])
+    (said,) = store_health.stale_disk_events([stale_disk])
     assert (said.reason, said.regarding.name, said.message) == ("OldCopyOfDisk", "m3", warning)
 
 
@@ -78,14 +78,14 @@ HELD = StoreStats(
 
 
 def test_status_tells_what_the_store_holds() -> None:
-    told = cluster_status(replace(LEADER, stats=HELD), MEMBERS, None, holding())
-    assert told["store"] | {"selfCheck": None} == told["store"]
-    assert (told["store"]["objects"], told["store"]["bytes"], told["store"]["bytesMax"]) == (
+    status = cluster_status(replace(LEADER, stats=HELD), MEMBERS, None, holding())
+    assert status["store"] | {"selfCheck": None} == status["store"]
+    assert (status["store"]["objects"], status["store"]["bytes"], status["store"]["bytesMax"]) == (
         10,
         5_000,
         limits.STORE_BYTES,
     )
-    assert (told["store"]["journalBytes"], told["store"]["snapshotSecondsAgo"]) == (70_000, 12.3)
+    assert (status["store"]["journalBytes"], status["store"]["snapshotSecondsAgo"]) == (70_000, 12.3)
     assert store_health.warnings(replace(LEADER, stats=HELD)) == []
 
 

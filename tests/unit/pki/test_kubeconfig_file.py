@@ -132,10 +132,10 @@ def test_a_file_of_our_cluster_alone_is_forgotten_and_no_other(tmp_path: Path) -
     theirs.write_text(KIND)
     for path in (alone, shared):
         kubeconfig.merge_into_file(path, ours())
-    told = [
+    removed = [
         kubeconfig.remove_cluster(path, AUTHORITY.certificate_pem) for path in (alone, shared, theirs, tmp_path / "no")
     ]
-    assert told == ["", "orchestr8", "", ""]
+    assert removed == ["", "orchestr8", "", ""]
     assert not alone.exists() and shared.exists() and theirs.read_text() == KIND
 
 

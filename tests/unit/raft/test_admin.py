@@ -58,9 +58,9 @@ async def test_every_master_tells_how_far_all_are_while_there_is_a_leader(autoju
             await cluster.propose(leader, put(f"n{number}"))
         await trio.sleep(30)
         for name in cluster.members.keys() - {lost}:
-            told = await cluster.stores[name].admin.progress()
-            assert told[leader].lag_entries == 0 and told[leader].connected
-            assert told[lost].lag_entries >= 10 and not told[lost].connected
-            assert told[lost].silent_seconds is not None and told[lost].silent_seconds > 25
+            progress = await cluster.stores[name].admin.progress()
+            assert progress[leader].lag_entries == 0 and progress[leader].connected
+            assert progress[lost].lag_entries >= 10 and not progress[lost].connected
+            assert progress[lost].silent_seconds is not None and progress[lost].silent_seconds > 25
         with trio.fail_after(5), pytest.raises(Unavailable):
             await cluster.stores[lost].admin.progress()

@@ -36,12 +36,12 @@ VOTERS = ("a", "b", "c")
 )
 def test_the_odd_one_differs_from_a_majority(digests: str, odd: str, undecided: str, silent: str) -> None:
     notes = {}
-    for name, told in zip(VOTERS, digests.split(), strict=True):
-        digest, _, version = told.partition("/")
+    for name, word in zip(VOTERS, digests.split(), strict=True):
+        digest, _, version = word.partition("/")
         if digest != "-":
             notes[name] = MasterDigest(digest, version or "1")
-    found = compare_digests(7, notes, VOTERS)
-    assert (found.odd, found.undecided, found.silent) == (tuple(odd), tuple(undecided), tuple(silent))
+    comparison = compare_digests(7, notes, VOTERS)
+    assert (comparison.odd, comparison.undecided, comparison.silent) == (tuple(odd), tuple(undecided), tuple(silent))
 
 
 def test_a_learner_that_differs_is_odd_but_makes_no_majority() -> None:
@@ -61,10 +61,10 @@ def plant(cluster: Cluster, name: str, what: str = "planted") -> None:
 
 def failures(cluster: Cluster) -> dict[str, Exception]:
     """Collect the errors that would end each store."""
-    found: dict[str, Exception] = {}
+    errors: dict[str, Exception] = {}
     for name, store in cluster.stores.items():
-        store.auditor.fail = lambda error, name=name: found.setdefault(name, error)  # type: ignore[assignment,misc]
-    return found
+        store.auditor.fail = lambda error, name=name: errors.setdefault(name, error)  # type: ignore[assignment,misc]
+    return errors
 
 
 async def audited(cluster: Cluster, seconds: float = limits.AUDIT_SECONDS + 60) -> AuditResult:

@@ -91,22 +91,26 @@ def start(files: dict[str, bytes]) -> RecoveredMaster | None:
         return None
 
 
-def entries(found: RecoveredMaster) -> list[LogEntry]:
-    return list(found.journal[1:])
+def entries(recovered: RecoveredMaster) -> list[LogEntry]:
+    return list(recovered.journal[1:])
 
 
 @cache
 def whole() -> tuple[LogEntry, ...]:
-    found = start(folder()[0])
-    assert found is not None and found.journal.last_index == LAST and found.state.revision == SNAPSHOT_AT - 1
-    return tuple(entries(found))
+    recovered = start(folder()[0])
+    assert (
+        recovered is not None and recovered.journal.last_index == LAST and recovered.state.revision == SNAPSHOT_AT - 1
+    )
+    return tuple(entries(recovered))
 
 
-def check_prefix(found: RecoveredMaster, at_least: int) -> None:
-    here = entries(found)
+def check_prefix(recovered: RecoveredMaster, at_least: int) -> None:
+    here = entries(recovered)
     assert tuple(here) == whole()[: len(here)], "an entry was invented or changed"
-    assert found.journal.last_index >= at_least, f"entries after {found.journal.last_index} were safe and are gone"
-    assert found.state.revision == SNAPSHOT_AT - 1 and found.journal.term == 1
+    assert recovered.journal.last_index >= at_least, (
+        f"entries after {recovered.journal.last_index} were safe and are gone"
+    )
+    assert recovered.state.revision == SNAPSHOT_AT - 1 and recovered.journal.term == 1
 
 
 def places(name: str) -> Iterator[int]:
@@ -118,9 +122,9 @@ def test_in_the_last_write_it_is_cut_away(damage: Damage) -> None:
     files, begins = folder()
     content = files[SEGMENTS[1]]
     for place in range(begins, len(content)):
-        found = start({**files, SEGMENTS[1]: damage(content, place)})
-        assert found is not None, f"{damage.__name__} at {place}: a power cut must not keep a master from starting"
-        check_prefix(found, LAST - 1)
+        recovered = start({**files, SEGMENTS[1]: damage(content, place)})
+        assert recovered is not None, f"{damage.__name__} at {place}: a power cut must not keep a master from starting"
+        check_prefix(recovered, LAST - 1)
 
 
 def test_a_flipped_bit_in_the_last_write_is_cut_away_or_refused() -> None:
@@ -128,10 +132,10 @@ def test_a_flipped_bit_in_the_last_write_is_cut_away_or_refused() -> None:
     content = files[SEGMENTS[1]]
     started = 0
     for place in range(begins, len(content)):
-        found = start({**files, SEGMENTS[1]: flipped(content, place)})
-        if found is not None:
+        recovered = start({**files, SEGMENTS[1]: flipped(content, place)})
+        if recovered is not None:
             started += 1
-            check_prefix(found, LAST - 1)
+            check_prefix(recovered, LAST - 1)
     assert started > 0.9 * (len(content) - begins), "only a length that points into the block tells of damage"
 
 
@@ -170,9 +174,9 @@ def test_a_snapshot_is_whole_or_refused(damage: Damage) -> None:
 def test_what_names_the_master_is_whole_or_refused_or_harmless(name: str, damage: Damage) -> None:
     files, _ = folder()
     for place in places(name):
-        found = start({**files, name: damage(files[name], place)})
-        if found is not None:
-            check_prefix(found, LAST)
+        recovered = start({**files, name: damage(files[name], place)})
+        if recovered is not None:
+            check_prefix(recovered, LAST)
 
 
 def test_an_unfinished_file_of_any_length_is_nothing() -> None:
@@ -180,9 +184,9 @@ def test_an_unfinished_file_of_any_length_is_nothing() -> None:
     name = snapshot.newest(list(files))
     assert name is not None
     for end in range(0, len(files[name]), 7):
-        found = start({**files, f"{name[:-1]}9.new": files[name][:end], "incoming.new": files[name][:end]})
-        assert found is not None
-        check_prefix(found, LAST)
+        recovered = start({**files, f"{name[:-1]}9.new": files[name][:end], "incoming.new": files[name][:end]})
+        assert recovered is not None
+        check_prefix(recovered, LAST)
 
 
 _EDITS = st.lists(
@@ -214,7 +218,7 @@ def test_no_damage_invents_an_entry_or_ends_in_anything_but_a_refusal(edits: lis
                 files[name] = content[:place] + content
             case _ if content:
                 files[name] = {each.__name__: each for each in KINDS}[what](content, place)
-    found = start(files)
-    if found is not None and not found.is_blank:
-        here = entries(found)
+    recovered = start(files)
+    if recovered is not None and not recovered.is_blank:
+        here = entries(recovered)
         assert tuple(here) == whole()[: len(here)]

@@ -87,8 +87,8 @@ async def test_a_leader_short_of_room_hands_over_within_five_seconds_and_comes_b
         fill(cluster, leader)
         began = trio.current_time()
         await until(cluster, lambda: cluster.leader() not in (leader, None), seconds=7.0)
-        found = cluster.stores[leader].status().stats
-        assert found is not None and found.low_on_space and not found.has_reserve
+        stats = cluster.stores[leader].status().stats
+        assert stats is not None and stats.low_on_space and not stats.has_reserve
         assert RESERVE not in cluster.disks[leader].files
         for number in range(20):
             await cluster.propose(leader, put(f"during{number}"))  # through the new leader
@@ -96,8 +96,8 @@ async def test_a_leader_short_of_room_hands_over_within_five_seconds_and_comes_b
         assert trio.current_time() - began < 30.0
         cluster.disks[leader].other_bytes = 0
         await until(cluster, lambda: RESERVE in cluster.disks[leader].files)
-        found = cluster.stores[leader].status().stats
-        assert found is not None and not found.low_on_space
+        stats = cluster.stores[leader].status().stats
+        assert stats is not None and not stats.low_on_space
 
 
 @pytest.mark.usefixtures("small_disks")
@@ -205,8 +205,8 @@ async def test_a_slow_disk_of_the_leader_costs_no_leadership_and_one_of_a_follow
         for number in range(30):
             await cluster.propose(leader, put(f"slow{number}"))
         assert (cluster.leader(), cluster.stores[leader].status().term) == (leader, term)
-        found = cluster.stores[leader].status().stats
-        assert found is not None and found.sync_p99_seconds is not None and found.sync_p99_seconds >= 0.5
+        stats = cluster.stores[leader].status().stats
+        assert stats is not None and stats.sync_p99_seconds is not None and stats.sync_p99_seconds >= 0.5
 
 
 def test_the_recent_past_is_a_minute_and_too_little_says_nothing() -> None:

@@ -120,9 +120,9 @@ async def test_a_journal_whose_end_was_never_written_goes_on_before_it(
         journal.block_flushed()
         safe = block.offset
     below.files[name] = below.files[name][:-lost_bytes] + bytes(lost_bytes)
-    found = recover([(segment_name(1), await EncryptedDisk(below, keys).read(name))])
-    assert found.torn == (name, safe)
-    assert found.journal.last_index == 2
+    recovered = recover([(segment_name(1), await EncryptedDisk(below, keys).read(name))])
+    assert recovered.torn == (name, safe)
+    assert recovered.journal.last_index == 2
 
 
 async def test_what_takes_the_place_of_a_torn_end_is_under_another_key_stream(

@@ -95,9 +95,9 @@ def test_what_was_written_comes_back(steps: list[tuple[object, ...]]) -> None:
                 journal.compact(journal.compaction_index(snapshot[0], 2, 10**6))
                 files.drop_obsolete()
     files.flush()
-    found = files.recover()
-    assert found.torn is None
-    recovered = found.journal
+    recovery = files.recover()
+    assert recovery.torn is None
+    recovered = recovery.journal
     if snapshot is not None:
         recovered.restart_at(*snapshot)
     assert recovered.base_is_known
@@ -115,10 +115,10 @@ def test_a_write_torn_at_any_byte_is_cut_and_what_was_safe_stays() -> None:
     start = whole.flush()
     (name, data) = next(iter(whole.files.items()))
     for end in range(start, len(data)):
-        found = journals.recover([(name, data[:end])])
-        assert content(found.journal) == safe
-        assert found.torn == (None if end == start else (name, start))
-        assert found.journal.offset == start
+        recovered = journals.recover([(name, data[:end])])
+        assert content(recovered.journal) == safe
+        assert recovered.torn == (None if end == start else (name, start))
+        assert recovered.journal.offset == start
 
 
 @pytest.mark.parametrize("fill", [b"\0", b"\xff"])

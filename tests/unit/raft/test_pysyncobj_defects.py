@@ -198,10 +198,10 @@ def test_row_7_term_and_vote_come_back_after_a_restart() -> None:
     journal.segment_created(len(head))
     journal.setCurrentTerm(7, "b")
     block = journal.take_block()
-    found = journals.recover([(name, head + block.data)]).journal
-    assert (found.term, found.vote) == (7, "b")
-    found.members.set_base(1, founding_members(dict.fromkeys("abc", "x:1")))
-    replica = Replica("a", found, State(), 1, lambda low, high: low, 0.0)
+    recovered_journal = journals.recover([(name, head + block.data)]).journal
+    assert (recovered_journal.term, recovered_journal.vote) == (7, "b")
+    recovered_journal.members.set_base(1, founding_members(dict.fromkeys("abc", "x:1")))
+    replica = Replica("a", recovered_journal, State(), 1, lambda low, high: low, 0.0)
     replica.connect("c", 0.0)
     request = {"type": "request_vote", "term": 7, "last_log_index": 9, "last_log_term": 7, "transfer": False}
     replica.receive("c", request, 5.0)

@@ -45,8 +45,8 @@ async def disk_with(entries: int, snapshot_at: int | None = None) -> SimDisk:
 
 async def test_a_first_start_names_the_folder(autojump_clock: trio.testing.MockClock) -> None:
     disk = SimDisk(Random(0))
-    found = await recover(disk, "a", FOUNDERS)
-    assert found.journal.is_pristine and disk.files["node-id"] == b"a\n"
+    recovered = await recover(disk, "a", FOUNDERS)
+    assert recovered.journal.is_pristine and disk.files["node-id"] == b"a\n"
     with pytest.raises(ConfigError, match="belongs to master 'a'"):
         await recover(disk, "b", FOUNDERS)
 
@@ -58,8 +58,8 @@ async def test_a_first_start_that_was_cut_short_starts_again(autojump_clock: tri
 
 
 async def test_a_snapshot_and_the_entries_after_it_come_back(autojump_clock: trio.testing.MockClock) -> None:
-    found = await recover(await disk_with(10, snapshot_at=6), "a", FOUNDERS)
-    assert (found.applied_index, found.state.revision, found.journal.last_index) == (6, 5, 11)
+    recovered = await recover(await disk_with(10, snapshot_at=6), "a", FOUNDERS)
+    assert (recovered.applied_index, recovered.state.revision, recovered.journal.last_index) == (6, 5, 11)
 
 
 async def test_row_4_a_snapshot_newer_than_the_journal_starts_it_anew(autojump_clock: trio.testing.MockClock) -> None:
@@ -68,8 +68,8 @@ async def test_row_4_a_snapshot_newer_than_the_journal_starts_it_anew(autojump_c
     name = snapshot.newest(list(newer.files))
     assert name is not None
     disk.files[name] = newer.files[name]
-    found = await recover(disk, "a", FOUNDERS)
-    assert (found.journal.base_index, found.journal.last_index, found.applied_index) == (15, 15, 15)
+    recovered = await recover(disk, "a", FOUNDERS)
+    assert (recovered.journal.base_index, recovered.journal.last_index, recovered.applied_index) == (15, 15, 15)
 
 
 @pytest.mark.parametrize("place", [3, 20, 40, -20, -3])
@@ -116,8 +116,8 @@ async def test_an_unfinished_snapshot_is_removed(autojump_clock: trio.testing.Mo
     disk = await disk_with(10, snapshot_at=6)
     disk.files["snapshot-99999999999999999999.new"] = b"half"
     disk.files["incoming.new"] = b"half"
-    found = await recover(disk, "a", FOUNDERS)
-    assert found.applied_index == 6
+    recovered = await recover(disk, "a", FOUNDERS)
+    assert recovered.applied_index == 6
     assert not [name for name in disk.files if name.endswith(".new")]
 
 

@@ -107,15 +107,15 @@ async def test_a_master_knows_how_old_its_state_may_be_whether_it_followed_or_le
     async with running() as cluster:
         leader = await cluster.wait_leader()
         await cluster.converge()
-        assert all(told.last_contact_seconds < 1 for told in (each.status() for each in cluster.stores.values()))
+        assert all(status.last_contact_seconds < 1 for status in (each.status() for each in cluster.stores.values()))
         cut_off = trio.current_time()
         for name in cluster.members:
             cluster.network.isolate(name, cluster.members)
         await trio.sleep(30.0)
         for store in cluster.stores.values():
-            told = store.status()
-            assert told.role != "leader"
-            assert told.last_contact_seconds == pytest.approx(trio.current_time() - cut_off, abs=0.5)
+            store_status = store.status()
+            assert store_status.role != "leader"
+            assert store_status.last_contact_seconds == pytest.approx(trio.current_time() - cut_off, abs=0.5)
         await cluster.kill(leader)
         await cluster.start(leader)
         assert cluster.stores[leader].status().last_contact_seconds is None, "it has heard nobody since it started"

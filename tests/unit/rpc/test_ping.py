@@ -27,16 +27,16 @@ async def test_a_kernel_answers_whatever_runs_on_it(ip: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("told", "ip"),
+    ("reported", "ip"),
     [
         (["10.0.0.5"], "10.0.0.5"),
         (["fd00::0005", "10.0.0.5"], "fd00::5"),
         (["169.254.169.254", "127.0.0.1", "::1", "host.example.com"], ""),
     ],
 )
-def test_a_node_is_looked_for_only_where_another_host_can_be(told: list[str], ip: str) -> None:
+def test_a_node_is_looked_for_only_where_another_host_can_be(reported: list[str], ip: str) -> None:
     """An address that a node reports must not lead others to their own services or to a cloud's."""
-    addresses = tuple(NodeAddress(type="InternalIP", address=each) for each in told)
+    addresses = tuple(NodeAddress(type="InternalIP", address=each) for each in reported)
     outside = NodeAddress(type="ExternalIP", address="192.0.2.9")
     assert reachable_address(Node(status=NodeStatus(addresses=(outside, *addresses)))) == ip
 

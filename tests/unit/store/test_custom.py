@@ -26,10 +26,10 @@ def test_content_and_indexes_survive_a_snapshot() -> None:
     assert put(state, Key(NAME, "default", "a"), JSON) == ""
     again = State.load(state.dump())
     assert again.digest() == state.digest()
-    found = again.view().stored(NAME, "default", "a")
-    assert found is not None and b'"more":[1.5],"spec":{"b":1}' in found.json
+    stored = again.view().stored(NAME, "default", "a")
+    assert stored is not None and b'"more":[1.5],"spec":{"b":1}' in stored.json
     assert again.view().kinds() == [NAME]
-    assert again.view().owned_by("u") == [found.obj]
+    assert again.view().owned_by("u") == [stored.obj]
 
 
 @pytest.mark.parametrize(

@@ -98,8 +98,8 @@ def test_what_the_replaced_state_holds_too_is_shared() -> None:
     for chunk in state.dump():
         loader.feed(chunk)
     loaded = loader.finish()
-    found, known = loaded.view(), before.view()
-    assert found.stored("ConfigMap", "default", "same") is known.stored("ConfigMap", "default", "same")
+    loaded_view, known = loaded.view(), before.view()
+    assert loaded_view.stored("ConfigMap", "default", "same") is known.stored("ConfigMap", "default", "same")
     assert loaded.digest() == state.digest()
     newer = known.get(ConfigMap, "default", "newer")
     assert newer is not None and newer.data == {"a": "1"}, "the state that is replaced stays what it was"

@@ -36,10 +36,10 @@ EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 
 def test_a_put_can_be_read_back_at_its_revision() -> None:
     state = filled(pod("a"))
-    found = state.view().get(Pod, "default", "a")
-    assert found is not None
-    assert found.metadata.resource_version == "1"
-    assert found.spec.containers[0].image == "web:1"
+    stored = state.view().get(Pod, "default", "a")
+    assert stored is not None
+    assert stored.metadata.resource_version == "1"
+    assert stored.spec.containers[0].image == "web:1"
 
 
 def test_what_is_kept_does_not_depend_on_the_fields_that_a_version_knows() -> None:

@@ -56,7 +56,7 @@ def test_services_are_found_by_what_they_hold_and_select_now_and_in_the_past() -
     before = state.revision
     run(state, txn(put(service("a", {"app": "db"}, "10.96.0.8"))), txn(delete(service("b", {}, None))))
 
-    def found(view: View) -> list[list[str]]:
+    def lookups(view: View) -> list[list[str]]:
         labels = {"app": "web", "tier": "front", "more": "yes"}
         answers = (
             view.services_holding("10.96.0.7"),
@@ -69,12 +69,12 @@ def test_services_are_found_by_what_they_hold_and_select_now_and_in_the_past() -
         )
         return [sorted(each.metadata.name for each in services) for services in answers]
 
-    assert found(state.view()) == [[], ["a"], [], [], [], [], []]
-    assert found(state.view().at(before)) == [["a", "b"], [], ["a"], [], ["a", "b"], ["b"], []]
+    assert lookups(state.view()) == [[], ["a"], [], [], [], [], []]
+    assert lookups(state.view().at(before)) == [["a", "b"], [], ["a"], [], ["a", "b"], ["b"], []]
 
 
 @pytest.mark.parametrize(
-    ("text", "found"),
+    ("text", "expected"),
     [
         ("app=web", ["a", "b"]),
         ("app=web,tier=front", ["a"]),
@@ -85,7 +85,7 @@ def test_services_are_found_by_what_they_hold_and_select_now_and_in_the_past() -
         ("", ["a", "b", "c", "d"]),
     ],
 )
-def test_a_selector_finds_by_label(text: str, found: list[str]) -> None:
+def test_a_selector_finds_by_label(text: str, expected: list[str]) -> None:
     view = filled(
         pod("b", labels={"app": "web"}),
         pod("a", labels={"app": "web", "tier": "front"}),
@@ -93,7 +93,7 @@ def test_a_selector_finds_by_label(text: str, found: list[str]) -> None:
         pod("d"),
         pod("other", "elsewhere", labels={"app": "web"}),
     ).view()
-    assert [each.metadata.name for each in view.matching(Pod, "default", parse_labels(text))] == found
+    assert [each.metadata.name for each in view.matching(Pod, "default", parse_labels(text))] == expected
 
 
 def test_an_object_stays_found_after_its_labels_changed() -> None:
@@ -152,8 +152,8 @@ def test_history_gives_the_first_changes_of_many() -> None:
         history.append(Change(revision, key(pod("a")), None, None))
     for since in range(12, 21):
         for at_most in range(1, 10):
-            found = [change.revision for change in history.since(since, at_most)]
-            assert found == list(range(since + 1, 21))[:at_most]
+            revisions = [change.revision for change in history.since(since, at_most)]
+            assert revisions == list(range(since + 1, 21))[:at_most]
 
 
 def test_what_is_derived_is_made_anew_after_a_change_of_its_kinds() -> None:

@@ -125,20 +125,20 @@ def with_text(value, path, text):
 
 def written(documents):
     """All that a node writes because of these objects."""
-    objects = {kind: [codec.from_builtins(kind, each) for each in found] for kind, found in documents.items()}
+    objects = {kind: [codec.from_builtins(kind, each) for each in of_kind] for kind, of_kind in documents.items()}
     (pod,) = objects["Pod"]
     yield hosts_file(pod, ("10.70.1.5",), "127.0.0.1 localhost\n").decode()
     yield resolv_conf(pod, "nameserver 10.0.0.1\n", ClusterDns("10.96.0.10")).decode()
     kept = HostReservations(external_ranges=("0.0.0.0/0", "::/0"))
     of_pods = ports.host_ports([pod], {"u1": ("10.70.1.5",)}, kept)
     here = ports.ProxyState(LocalNode(node_name="w1", zone="a", reserved=kept))
-    found = ports.translate(objects["Service"], objects["EndpointSlice"], here, of_pods).ports
+    service_ports = ports.translate(objects["Service"], objects["EndpointSlice"], here, of_pods).ports
     routes = node_routes(objects["Node"], "w1")
     for place in (
         ruleset.LocalAddresses(node_ip="10.77.0.1", pod_cidr=""),
         ruleset.LocalAddresses(node_ip="fd77::1", pod_cidr=""),
     ):
-        yield nft_table.replacement(ruleset.service_table(ruleset.port_rules(found, place, {}), place, routes))
+        yield nft_table.replacement(ruleset.service_table(ruleset.port_rules(service_ports, place, {}), place, routes))
     yield nft_table.replacement(
         policy_rules.policy_table(resolve.resolve_policies([pod], objects["NetworkPolicy"], ()))
     )

@@ -199,19 +199,19 @@ async def test_an_image_brings_neither_volumes_that_outlive_its_container_nor_it
     build = ["podman", "build", "-q", "--format=docker", "--tag=localhost/keeps:1", "-f", "-", str(tmp_path)]
     subprocess.run(build, input=recipe, text=True, check=True)
 
-    def told(*command: str) -> str:
+    def podman_output(*command: str) -> str:
         return subprocess.run(["podman", *command], capture_output=True, text=True, check=True).stdout.strip()
 
     async with opened() as (runtime, sandbox):
         for attempt in range(3):
             spec = ContainerSpec(name="main", attempt=attempt, image="localhost/keeps:1", command=("/bin/sleep", "600"))
             state = await runtime.start_container(await runtime.create_container(sandbox, spec))
-            assert told("inspect", "--format={{json .Config.Healthcheck}}", state.id) == '{"Test":["NONE"]}'
-            assert len(told("volume", "ls", "-q").splitlines()) == 1
+            assert podman_output("inspect", "--format={{json .Config.Healthcheck}}", state.id) == '{"Test":["NONE"]}'
+            assert len(podman_output("volume", "ls", "-q").splitlines()) == 1
             if attempt < 2:
                 await runtime.remove_container(state.id)
-                assert told("volume", "ls", "-q") == ""
-    assert told("volume", "ls", "-q") == "", "the last one goes with its sandbox"
+                assert podman_output("volume", "ls", "-q") == ""
+    assert podman_output("volume", "ls", "-q") == "", "the last one goes with its sandbox"
 
 
 async def test_commands_leave_no_monitor_behind_and_removal_does_not_wait_for_them() -> None:

@@ -57,8 +57,8 @@ def web(**container: Any) -> Value:
 
 
 def container_of(value: Value) -> Value:
-    found: Value = value["spec"]["containers"][0]
-    return found
+    container: Value = value["spec"]["containers"][0]
+    return container
 
 
 @pytest.fixture

@@ -26,5 +26,5 @@ def definition(spec: dict[str, Any] | None = None, **schema_fields: Any) -> Cust
     names = {"plural": "things", "kind": "Thing"}
     whole = {"group": "example.com", "scope": "Cluster", "names": names, "versions": [version], **(spec or {})}
     body = {"metadata": {"name": "things.example.com"}, "spec": whole}
-    found: CustomResourceDefinition = apply_defaults(codec.from_builtins("CustomResourceDefinition", body))
-    return found
+    crd: CustomResourceDefinition = apply_defaults(codec.from_builtins("CustomResourceDefinition", body))
+    return crd

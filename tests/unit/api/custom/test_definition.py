@@ -19,9 +19,9 @@ ASKED = {"clientConfig": {"service": {"namespace": "a", "name": "b"}}, "conversi
 LIST = {"type": "array", "items": {"type": "object", "properties": {"k": TEXT}, "required": ["k"]}}
 
 
-def fields(found: CustomResourceDefinition) -> list[str]:
+def fields(crd: CustomResourceDefinition) -> list[str]:
     short = "spec.versions[0].schema.openAPIV3Schema"
-    return [cause.field.replace(short, "$") for cause in validate_create(found)]
+    return [cause.field.replace(short, "$") for cause in validate_create(crd)]
 
 
 def test_defaults_follow_from_the_kind() -> None:
@@ -119,9 +119,9 @@ def test_a_schema_becomes_a_tree_of_shapes() -> None:
         "type": "object",
         "properties": {"ports": ports, "labels": {"type": "object", "additionalProperties": TEXT}},
     }
-    found = definition(properties={"spec": spec})
-    status = msgspec.structs.replace(found.status, accepted_names=found.spec.names)
-    (kind,) = kinds_of(msgspec.structs.replace(found, status=status))
+    crd = definition(properties={"spec": spec})
+    status = msgspec.structs.replace(crd.status, accepted_names=crd.spec.names)
+    (kind,) = kinds_of(msgspec.structs.replace(crd, status=status))
     whole = members(shape_of(kind))
     assert "labels" in members(whole["metadata"].shape)
     inner = members(whole["spec"].shape)

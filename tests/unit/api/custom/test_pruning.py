@@ -29,9 +29,9 @@ OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     ],
 )
 def test_unknown_fields_go(fields: dict[str, Any], value: Any, kept: Any, unknown: list[str]) -> None:
-    found: list[str] = []
-    assert prune(schema(**fields), value, found) == kept
-    assert found == unknown
+    pruned_paths: list[str] = []
+    assert prune(schema(**fields), value, pruned_paths) == kept
+    assert pruned_paths == unknown
 
 
 @pytest.mark.parametrize(

@@ -18,10 +18,12 @@ LIST = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map
 def broken(value: Any, *rules: dict[str, Any], old: Any = NEW, **where: Any) -> list[tuple[str, str]]:
     """(field, message) for rules at spec, whose schema is ``where``."""
     spec = {"type": "object", "x-kubernetes-validations": list(rules), **where}
-    found = schema_rules(schema(type="object", properties={"spec": spec}))
-    assert found is not None
+    compiled = schema_rules(schema(type="object", properties={"spec": spec}))
+    assert compiled is not None
     before = old if old is NEW else {"spec": old}
-    return [(cause.field, cause.message) for cause in check_rules(found, {"spec": value}, before, lambda: None).causes]
+    return [
+        (cause.field, cause.message) for cause in check_rules(compiled, {"spec": value}, before, lambda: None).causes
+    ]
 
 
 @pytest.mark.parametrize(
@@ -64,8 +66,10 @@ def test_items_of_a_map_list_are_followed_by_their_keys() -> None:
     items = {"type": "object", "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v"}]}
     where = {"properties": {"all": {**LIST, "items": items}}}
     old = {"all": [{"name": "a", "v": 1}, {"name": "b", "v": 5}]}
-    found = broken({"all": [{"name": "b", "v": 4}, {"name": "c", "v": 0}, {"name": "a", "v": 1}]}, old=old, **where)
-    assert [field for field, _ in found] == ["spec.all[0]"]
+    violations = broken(
+        {"all": [{"name": "b", "v": 4}, {"name": "c", "v": 0}, {"name": "a", "v": 1}]}, old=old, **where
+    )
+    assert [field for field, _ in violations] == ["spec.all[0]"]
 
 
 def test_a_rule_that_got_stricter_spares_what_did_not_change() -> None:
@@ -78,10 +82,10 @@ def test_whoever_asks_may_end_it() -> None:
     def pause() -> None:
         raise Invalid("too long")
 
-    found = schema_rules(schema(**{"x-kubernetes-validations": [{"rule": "true"}]}))
-    assert found is not None
+    compiled = schema_rules(schema(**{"x-kubernetes-validations": [{"rule": "true"}]}))
+    assert compiled is not None
     with pytest.raises(Invalid, match="too long"):
-        check_rules(found, {}, NEW, pause)
+        check_rules(compiled, {}, NEW, pause)
 
 
 @pytest.mark.parametrize(

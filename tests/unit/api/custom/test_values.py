@@ -13,9 +13,9 @@ A, B = {"type": "integer"}, {"type": "string"}
 
 
 def complaints(fields: dict[str, Any], value: Any, old: Any = NEW) -> list[str]:
-    found = FieldErrors()
-    Checker(found, matches).check(schema(**fields), value, "x", old)
-    return [f"{cause.field}: {cause.message}" for cause in found.causes]
+    errors = FieldErrors()
+    Checker(errors, matches).check(schema(**fields), value, "x", old)
+    return [f"{cause.field}: {cause.message}" for cause in errors.causes]
 
 
 @pytest.mark.parametrize(

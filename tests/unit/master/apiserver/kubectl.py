@@ -49,9 +49,9 @@ class Kubectl:
                 check=False,
                 env={"HOME": str(self._folder), "TMPDIR": str(self._folder), "PATH": os.defpath, "KUBE_EDITOR": editor},
             )
-        told = subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(), done.stderr.decode())
-        assert code is None or told.returncode == code, told
-        return told
+        result = subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(), done.stderr.decode())
+        assert code is None or result.returncode == code, result
+        return result
 
     async def start(self, nursery: trio.Nursery, *words: str) -> trio.Process:
         """A command that runs on; it is killed with the nursery. Its output can be read."""

@@ -119,9 +119,9 @@ class _Changes:
     async def __anext__(self) -> list[Change]:
         while self._store.revision <= self.revision:
             await self._store._advanced.wait()
-        found = list(self._store._local.since(self.revision))
-        self.revision = found[-1].revision
-        return found
+        changes = list(self._store._local.since(self.revision))
+        self.revision = changes[-1].revision
+        return changes
 
 
 class Answered:

@@ -91,17 +91,17 @@ async def test_they_are_taken_with_kubernetes_warnings(
 ) -> None:
     async with kubectl_for(api, tmp_path) as kubectl:
         for mode in (("--dry-run=server",), ()):
-            told = (await kubectl("apply", "-f", "-", *mode, stdin=manifest)).stderr
-            assert all(warning in told for warning in warnings), told
-            assert ("Warning" in told) == bool(warnings), told
+            stderr = (await kubectl("apply", "-f", "-", *mode, stdin=manifest)).stderr
+            assert all(warning in stderr for warning in warnings), stderr
+            assert ("Warning" in stderr) == bool(warnings), stderr
 
 
 async def test_a_claim_is_of_the_class_that_its_old_annotation_names(api: Api, tmp_path: Path) -> None:
     default = {"storageclass.kubernetes.io/is-default-class": "true"}
     api.store.put(StorageClass(metadata=ObjectMeta(name="local", annotations=default), provisioner="x"))
     async with kubectl_for(api, tmp_path) as kubectl:
-        told = (await kubectl("apply", "-f", "-", stdin=OLD_CLASS)).stderr
-        assert 'deprecated since v1.8; use "storageClassName" attribute instead' in told
+        stderr = (await kubectl("apply", "-f", "-", stdin=OLD_CLASS)).stderr
+        assert 'deprecated since v1.8; use "storageClassName" attribute instead' in stderr
         assert (await kubectl("get", "pvc", "old-style", "-o", "jsonpath={.spec.storageClassName}")).stdout == ""
         assert "shared" in (await kubectl("get", "pvc", "old-style", "--no-headers")).stdout
 
@@ -136,8 +136,8 @@ async def test_an_event_may_have_an_empty_source_of_the_old_kind(api: Api) -> No
 async def test_programs_know_the_words_of_a_port_that_is_taken(api: Api) -> None:
     ports = {"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}}
     await api.made("POST", SERVICES, {"metadata": {"name": "a"}, **ports})
-    told = (await api.call("POST", SERVICES, {"metadata": {"name": "b"}, **ports})).value["message"]
-    assert "spec.ports[0].nodePort: Invalid value: 30080: provided port is already allocated" in told
+    message = (await api.call("POST", SERVICES, {"metadata": {"name": "b"}, **ports})).value["message"]
+    assert "spec.ports[0].nodePort: Invalid value: 30080: provided port is already allocated" in message
 
 
 @pytest.mark.parametrize(

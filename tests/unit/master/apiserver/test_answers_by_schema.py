@@ -36,8 +36,8 @@ async def checked(api: Api, method: str, path: str, body: Any = None, **how: Any
             break
     else:
         raise AssertionError(f"{method} {bare} is in no document")
-    told = responses.get(str(answer.status), responses["default"])
-    schema = told["content"]["application/json"]["schema"]
+    response = responses.get(str(answer.status), responses["default"])
+    schema = response["content"]["application/json"]["schema"]
     jsonschema.Draft4Validator({**schema, "components": document["components"]}).validate(answer.value)
     return answer.status
 

@@ -128,9 +128,9 @@ async def test_apply_to_status_and_scale(api: Api) -> None:
     assert refused.status == 409 and ".spec.replicas" in refused.value["message"]
     scaled = await apply(api, f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, "fieldManager=hpa&force=1")
     assert scaled.value["kind"] == "Scale" and scaled.value["spec"]["replicas"] == 3
-    found = managed(await api.made("GET", f"{DEPLOYMENTS}/web"))
-    assert found["hpa Apply scale"] == {"f:spec": {"f:replicas": {}}}
-    assert "f:replicas" not in found["me Apply"]["f:spec"]
+    owners = managed(await api.made("GET", f"{DEPLOYMENTS}/web"))
+    assert owners["hpa Apply scale"] == {"f:spec": {"f:replicas": {}}}
+    assert "f:replicas" not in owners["me Apply"]["f:spec"]
     assert (await apply(api, f"{DEPLOYMENTS}/none/status", status)).status == 404
 
 
@@ -138,8 +138,8 @@ async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: 
     await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=2))
     scale(api, 5)
     refused = await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=2))
-    told = 'conflict with "kube-controller-manager" with subresource "scale" using apps/v1: .spec.replicas'
-    assert refused.status == 409 and told in refused.value["message"]
+    conflict = 'conflict with "kube-controller-manager" with subresource "scale" using apps/v1: .spec.replicas'
+    assert refused.status == 409 and conflict in refused.value["message"]
     shared = (await apply(api, f"{DEPLOYMENTS}/web", deployment(replicas=5))).value  # no conflict: both say so
     assert "f:replicas" in managed(shared)["me Apply"]["f:spec"]
     silent = deployment()
@@ -152,8 +152,8 @@ async def test_what_an_autoscaler_set_stays_when_the_applier_leaves_it_out(api: 
 def scale(api: Api, replicas: int) -> None:
     """Write /scale as an autoscaler does."""
     view = api.store.view()
-    found: Any = view.get(Deployment, "default", "web")
-    scaled = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, replicas=replicas))
+    current: Any = view.get(Deployment, "default", "web")
+    scaled = msgspec.structs.replace(current, spec=msgspec.structs.replace(current.spec, replicas=replicas))
     plan = Plan((Update(scaled, subresource="scale"),))
     key = Key("Deployment", "default", "web")
     for txn in transactions(view, key, plan, api.deps.clock.now(), api.deps.names):
@@ -175,7 +175,7 @@ async def test_who_may_patch_but_not_create_does_not_create(api: Api, monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("query", "body", "status", "told"),
+    ("query", "body", "status", "message"),
     [
         ("", config_map(), 422, "fieldManager: Required value: is required for apply patch"),
         (f"fieldManager={'x' * 129}", config_map(), 422, "at most 128 printable characters"),
@@ -187,10 +187,10 @@ async def test_who_may_patch_but_not_create_does_not_create(api: Api, monkeypatc
         ("fieldManager=me", [], 400, "must be an object"),
     ],
 )
-async def test_a_senseless_apply_is_refused(api: Api, query: str, body: Any, status: int, told: str) -> None:
+async def test_a_senseless_apply_is_refused(api: Api, query: str, body: Any, status: int, message: str) -> None:
     before = api.store.revision
     refused = await apply(api, f"{CONFIG_MAPS}/c", body, query)
-    assert refused.status == status and told in refused.value["message"]
+    assert refused.status == status and message in refused.value["message"]
     assert api.store.revision == before
 
 

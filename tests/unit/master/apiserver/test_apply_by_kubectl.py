@@ -18,15 +18,13 @@ SERVER_SIDE = ("apply", "--server-side", "-f", "-")
 
 @pytest.fixture
 async def kubectl(api: Api, tmp_path: Path) -> AsyncIterator[Kubectl]:
-    async with kubectl_for(api, tmp_path) as found:
-        yield found
+    async with kubectl_for(api, tmp_path) as client:
+        yield client
 
 
 async def managers(api: Api, path: str) -> dict[str, Any]:
-    found = await api.made("GET", path)
-    return {
-        f"{entry['manager']} {entry['operation']}": entry["fieldsV1"] for entry in found["metadata"]["managedFields"]
-    }
+    obj = await api.made("GET", path)
+    return {f"{entry['manager']} {entry['operation']}": entry["fieldsV1"] for entry in obj["metadata"]["managedFields"]}
 
 
 async def test_apply_creates_changes_and_drops_fields(api: Api, kubectl: Kubectl) -> None:
@@ -45,9 +43,9 @@ async def test_apply_creates_changes_and_drops_fields(api: Api, kubectl: Kubectl
 async def test_a_conflict_is_told_and_can_be_forced(api: Api, kubectl: Kubectl) -> None:
     await kubectl(*SERVER_SIDE, stdin=json.dumps(deployment()))
     await kubectl("scale", "deployment/web", "--replicas=5")
-    told = (await kubectl(*SERVER_SIDE, stdin=json.dumps(deployment()), code=1)).stderr
-    assert 'conflict with "kubectl" with subresource "scale" using apps/v1: .spec.replicas' in told
-    assert "--force-conflicts" in told
+    stderr = (await kubectl(*SERVER_SIDE, stdin=json.dumps(deployment()), code=1)).stderr
+    assert 'conflict with "kubectl" with subresource "scale" using apps/v1: .spec.replicas' in stderr
+    assert "--force-conflicts" in stderr
     await kubectl(*SERVER_SIDE, "--force-conflicts", stdin=json.dumps(deployment()))
     assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
@@ -69,8 +67,8 @@ async def test_who_used_client_side_apply_passes_over(api: Api, kubectl: Kubectl
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(labels=labels, a="1", b="2")))
     assert list(await managers(api, f"{CONFIG_MAPS}/c")) == ["kubectl-client-side-apply Update"]
     await kubectl(*SERVER_SIDE, stdin=json.dumps(config_map(labels={"a": "9"}, a="9")))
-    found = await api.made("GET", f"{CONFIG_MAPS}/c")
-    assert found["data"] == {"a": "9"} and found["metadata"]["labels"] == {"a": "9"}
+    stored = await api.made("GET", f"{CONFIG_MAPS}/c")
+    assert stored["data"] == {"a": "9"} and stored["metadata"]["labels"] == {"a": "9"}
     assert set(await managers(api, f"{CONFIG_MAPS}/c")) == {"kubectl Apply", "kubectl-last-applied Apply"}
     # and back: what the annotation remembers was kept up to date
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(b="3")))

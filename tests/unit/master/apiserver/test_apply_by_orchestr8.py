@@ -28,8 +28,8 @@ Apply = Callable[..., Awaitable[str]]
 
 @pytest.fixture
 async def kubectl(api: Api, tmp_path: Path) -> AsyncIterator[Kubectl]:
-    async with kubectl_for(api, tmp_path) as found:
-        yield found
+    async with kubectl_for(api, tmp_path) as client:
+        yield client
 
 
 @pytest.fixture
@@ -99,8 +99,8 @@ async def test_what_the_file_drops_goes_whoever_applied_it(
 
 async def test_kubectl_goes_on_where_orchestr8_was(api: Api, kubectl: Kubectl, apply: Apply) -> None:
     await apply(config_map(a="1", b="<2>"))
-    told = await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1", b="<2>")))
-    assert (told.stdout, told.stderr) == ("configmap/c unchanged\n", "")
+    result = await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1", b="<2>")))
+    assert (result.stdout, result.stderr) == ("configmap/c unchanged\n", "")
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1")))
     assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
 
@@ -119,9 +119,9 @@ async def test_the_number_of_an_autoscaler_is_left_to_it(api: Api, kubectl: Kube
     await kubectl("autoscale", "deployment/web", "--max=9")
     changed = deployment(replicas=2)
     changed["spec"]["revisionHistoryLimit"] = 3
-    told = await apply(changed)
-    assert "spec.replicas is left to HorizontalPodAutoscaler web, which sets it: take it out of the file" in told
-    assert "deployment.apps/web configured\n" in told
+    output = await apply(changed)
+    assert "spec.replicas is left to HorizontalPodAutoscaler web, which sets it: take it out of the file" in output
+    assert "deployment.apps/web configured\n" in output
     spec = (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]
     assert (spec["replicas"], spec["revisionHistoryLimit"]) == (5, 3)
     await kubectl("delete", "hpa", "web")
@@ -186,7 +186,7 @@ async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) ->
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("before", "after", "message"),
     [
         ('"replicas"', '"replica"', 'unknown field "spec.replica", did you mean replicas?'),
         ('"image"', '"Image"', 'unknown field "spec.template.spec.containers[0].Image", did you mean image?'),
@@ -198,10 +198,10 @@ async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) ->
         ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status': a name is no path"),
     ],
 )
-async def test_what_was_mistyped_is_named(apply: Apply, before: str, after: str, told: str) -> None:
+async def test_what_was_mistyped_is_named(apply: Apply, before: str, after: str, message: str) -> None:
     text = json.dumps(deployment())
     assert before in text
-    assert told in await apply(json.loads(text.replace(before, after, 1)), code=9)
+    assert message in await apply(json.loads(text.replace(before, after, 1)), code=9)
 
 
 async def test_a_kind_and_its_objects_may_stand_in_one_file(

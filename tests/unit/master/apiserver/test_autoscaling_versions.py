@@ -43,9 +43,9 @@ async def test_what_v1_writes_is_the_same_object_in_v2_and_both_tell_their_own_v
     made = await api.made("POST", V1, OLD)
     assert (made["apiVersion"], made["spec"]) == ("autoscaling/v1", OLD["spec"])
     assert made["status"] == {"currentReplicas": 0, "desiredReplicas": 0}, "some clients refuse an answer without"
-    found = await api.made("GET", f"{V2}/web")
-    assert (found["apiVersion"], found["spec"]["metrics"]) == ("autoscaling/v2", [cpu(60)])
-    assert found["metadata"]["uid"] == made["metadata"]["uid"]
+    as_v2 = await api.made("GET", f"{V2}/web")
+    assert (as_v2["apiVersion"], as_v2["spec"]["metrics"]) == ("autoscaling/v2", [cpu(60)])
+    assert as_v2["metadata"]["uid"] == made["metadata"]["uid"]
     listed = await api.made("GET", V1)
     assert listed["apiVersion"] == listed["items"][0]["apiVersion"] == "autoscaling/v1"
     gone = await api.made("DELETE", V1)
@@ -70,10 +70,10 @@ async def test_a_change_in_v1_keeps_what_v1_cannot_say(api: Api, how: str) -> No
         change = {"spec": {"targetCPUUtilizationPercentage": 70}}
         changed = await api.made("PATCH", f"{V1}/web", change, content_type=f"application/{how}")
     assert changed["apiVersion"] == "autoscaling/v1" and METRICS in changed["metadata"]["annotations"]
-    found = await api.made("GET", f"{V2}/web")
-    assert found["spec"]["metrics"] == [cpu(70), MEMORY] and "annotations" not in found["metadata"]
-    assert found["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"] == 60
-    assert found["metadata"]["generation"] == 2
+    as_v2 = await api.made("GET", f"{V2}/web")
+    assert as_v2["spec"]["metrics"] == [cpu(70), MEMORY] and "annotations" not in as_v2["metadata"]
+    assert as_v2["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"] == 60
+    assert as_v2["metadata"]["generation"] == 2
 
 
 async def test_v1_can_be_applied_by_the_server(api: Api) -> None:

@@ -82,16 +82,16 @@ async def test_nobody_but_an_administrator_comes_near_backups(
     tmp_path: Path, certificate: ClientCertificate, method: str, path: str
 ) -> None:
     async with serving(tmp_path) as client:
-        code, told = await client.ask(method, path, certificate=certificate)
-        assert (code, told["reason"]) == (403, "Forbidden")
+        code, answer = await client.ask(method, path, certificate=certificate)
+        assert (code, answer["reason"]) == (403, "Forbidden")
 
 
 async def test_made_listed_fetched_verified_restored(tmp_path: Path) -> None:
     async with serving(tmp_path) as client:
         _, made = await client.ask("POST", PATH, {"reason": "before the party"})
         name = made["result"]["name"]
-        _, told = await client.ask("GET", PATH)
-        (master,) = told["masters"]
+        _, answer = await client.ask("GET", PATH)
+        (master,) = answer["masters"]
         assert [entry["header"]["reason"] for entry in master["entries"]] == ["before the party"]
         _, verified = await client.ask("POST", f"{PATH}/latest/verify")
         assert verified["result"]["objects"] == client.store.state.count and "contents" not in verified["result"]
@@ -102,8 +102,8 @@ async def test_made_listed_fetched_verified_restored(tmp_path: Path) -> None:
         run(client.store.state, txn(put(config_map("late"))))
         _, restored = await client.ask("POST", f"{PATH}/{name}/restore")
         assert restored["result"]["objects"] == verified["result"]["objects"] and "late" not in client.names()
-        _, told = await client.ask("GET", PATH)
-        assert len(told["masters"][0]["entries"]) == 2, "the state of before is kept"
+        _, answer = await client.ask("GET", PATH)
+        assert len(answer["masters"][0]["entries"]) == 2, "the state of before is kept"
 
 
 async def test_an_upload_comes_in_pieces_and_is_gone_after_the_restore(tmp_path: Path) -> None:
@@ -113,20 +113,20 @@ async def test_an_upload_comes_in_pieces_and_is_gone_after_the_restore(tmp_path:
         upload = f"{PATH}/uploads/abc123"
         half = len(whole) // 2
         assert await client.ask("PUT", upload, whole[:half], "offset=0") == (200, {"bytes": half})
-        code, told = await client.ask("PUT", upload, b"x", "offset=1")
-        assert code == 409 and f"has {half} bytes" in told["message"]
-        _, told = await client.ask("POST", f"{upload}/restore")
+        code, answer = await client.ask("PUT", upload, b"x", "offset=1")
+        assert code == 409 and f"has {half} bytes" in answer["message"]
+        _, answer = await client.ask("POST", f"{upload}/restore")
         assert (
-            told["error"]["code"] == 400
-            and "cut off or changed" in told["error"]["message"]
+            answer["error"]["code"] == 400
+            and "cut off or changed" in answer["error"]["message"]
             and "late" in client.names()
         )
         await client.ask("PUT", upload, whole[:half], "offset=0")
         await client.ask("PUT", upload, whole[half:], f"offset={half}")
-        _, told = await client.ask("POST", f"{upload}/verify")
-        assert told["result"]["objects"] == 5
-        _, told = await client.ask("POST", f"{upload}/restore")
-        assert "result" in told and "late" not in client.names()
+        _, answer = await client.ask("POST", f"{upload}/verify")
+        assert answer["result"]["objects"] == 5
+        _, answer = await client.ask("POST", f"{upload}/restore")
+        assert "result" in answer and "late" not in client.names()
         code, _ = await client.ask("POST", f"{upload}/restore")
         assert code == 404
         assert not list((tmp_path / "m1" / "backups").glob(".upload*"))
@@ -140,12 +140,12 @@ async def test_a_disk_that_fails_is_told_and_not_taken_for_a_bug(
 
     async with serving(tmp_path) as client:
         monkeypatch.setattr(folder.BackupFolder, "receive", full)
-        code, told = await client.ask("PUT", f"{PATH}/uploads/abc", b"data", "offset=0")
-        assert code == 503 and "No space left" in told["message"]
+        code, answer = await client.ask("PUT", f"{PATH}/uploads/abc", b"data", "offset=0")
+        assert code == 503 and "No space left" in answer["message"]
         await client.ask("POST", PATH)
         monkeypatch.setattr(archive, "check", full)
-        _, told = await client.ask("POST", f"{PATH}/latest/restore")
-        assert told["error"]["code"] == 503 and "No space left" in told["error"]["message"]
+        _, answer = await client.ask("POST", f"{PATH}/latest/restore")
+        assert answer["error"]["code"] == 503 and "No space left" in answer["error"]["message"]
 
 
 @pytest.mark.parametrize("upload", ["..", "a%2Fb", "a.b", "x" * 65])

@@ -70,11 +70,11 @@ async def test_an_approved_request_is_signed_at_once_for_as_long_as_was_asked(ap
     assert made["spec"]["username"] == "kubernetes-admin"
     status = (await decided(api, APPROVED)).value["status"]
     pem = base64.b64decode(status["certificate"])
-    found = x509.load_pem_x509_certificate(pem)
-    ca.check_issued(AUTHORITY.certificate, found)
-    groups = [each.value for each in found.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
+    certificate = x509.load_pem_x509_certificate(pem)
+    ca.check_issued(AUTHORITY.certificate, certificate)
+    groups = [each.value for each in certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
     assert (certificates.read(pem).name, groups) == ("jo", ["devs", "ops"])
-    assert found.not_valid_after_utc - api.deps.clock.now() <= dt.timedelta(hours=1)
+    assert certificate.not_valid_after_utc - api.deps.clock.now() <= dt.timedelta(hours=1)
     assert (await decided(api, {"type": "Denied", "status": "True"})).status == 422
 
 
@@ -163,9 +163,9 @@ async def test_each_signer_has_its_rules(api: Api, request_: dict[str, Any], sta
     ],
 )
 async def test_a_node_serves_only_under_addresses_that_nobody_else_has(api: Api, address: str, status: int) -> None:
-    for name, found in (("w1", address), ("w2", "10.0.0.8")):
-        told = NodeStatus(addresses=(NodeAddress(type="InternalIP", address=found),))
-        api.store.put(Node(metadata=ObjectMeta(name=name, uid=f"uid-{name}"), status=told))
+    for name, node_ip in (("w1", address), ("w2", "10.0.0.8")):
+        node_status = NodeStatus(addresses=(NodeAddress(type="InternalIP", address=node_ip),))
+        api.store.put(Node(metadata=ObjectMeta(name=name, uid=f"uid-{name}"), status=node_status))
     answer = await api.call("POST", PATH, asks(NODE, "system:nodes", signer=SERVING, usage="server auth", host=address))
     assert answer.status == status, answer.value
 

@@ -36,9 +36,9 @@ def there(api: Api) -> Api:
 
 
 def stored(api: Api) -> ClusterSettings:
-    found = api.store.view().get(ClusterSettings, "", "cluster")
-    assert found is not None
-    return found
+    cluster_settings = api.store.view().get(ClusterSettings, "", "cluster")
+    assert cluster_settings is not None
+    return cluster_settings
 
 
 async def test_every_field_is_shown_with_the_value_that_holds(there: Api) -> None:

@@ -15,7 +15,7 @@ AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryLi
 AGGREGATED_BETA = "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
 
 
-def found(path: str, accept: str = "application/json") -> Any:
+def discovered(path: str, accept: str = "application/json") -> Any:
     where, _, query = path.partition("?")
     answer = discover(get(where, query, accept=accept))
     assert answer is not None
@@ -24,35 +24,35 @@ def found(path: str, accept: str = "application/json") -> Any:
 
 
 def resources(path: str) -> dict[str, dict[str, Any]]:
-    return {entry["name"]: entry for entry in found(path)["resources"]}
+    return {entry["name"]: entry for entry in discovered(path)["resources"]}
 
 
 @pytest.mark.conformance("Confirm a server version")
 def test_the_version_is_one_that_clients_can_compare() -> None:
-    version = found("/version")
+    version = discovered("/version")
     assert (version["major"], version["minor"]) == ("1", "37")
     assert re.fullmatch(r"v1\.37\.\d+\+orchestr8[-.].+", version["gitVersion"])
 
 
 @pytest.mark.conformance("Discovery, confirm the PreferredVersion for each api group")
 def test_the_plain_documents_name_every_group_once() -> None:
-    assert found("/api")["versions"] == ["v1"]
-    groups = {group["name"]: group["preferredVersion"]["groupVersion"] for group in found("/apis")["groups"]}
+    assert discovered("/api")["versions"] == ["v1"]
+    groups = {group["name"]: group["preferredVersion"]["groupVersion"] for group in discovered("/apis")["groups"]}
     assert groups["apps"] == "apps/v1"
     assert {group for group, _ in kinds.group_versions()} - {""} <= groups.keys()
-    assert found("/apis/apps") == {"kind": "APIGroup", "apiVersion": "v1", **_group("apps")}
+    assert discovered("/apis/apps") == {"kind": "APIGroup", "apiVersion": "v1", **_group("apps")}
 
 
 def _group(name: str) -> dict[str, Any]:
-    group: dict[str, Any] = next(group for group in found("/apis")["groups"] if group["name"] == name)
+    group: dict[str, Any] = next(group for group in discovered("/apis")["groups"] if group["name"] == name)
     return group
 
 
 @pytest.mark.conformance("Discovery, confirm the groupVerion and a resourcefrom each apiGroup")
 def test_every_group_version_that_is_announced_answers_its_resources() -> None:
-    for group in found("/apis")["groups"]:
+    for group in discovered("/apis")["groups"]:
         for version in group["versions"]:
-            listed = found(f"/apis/{version['groupVersion']}")
+            listed = discovered(f"/apis/{version['groupVersion']}")
             assert (listed["kind"], listed["groupVersion"]) == ("APIResourceList", version["groupVersion"])
 
 
@@ -88,7 +88,7 @@ def test_the_aggregated_documents_come_in_the_version_that_is_asked_for(accept: 
 
 
 def test_the_first_aggregated_version_wins() -> None:
-    assert found("/api", f"{AGGREGATED},{AGGREGATED_BETA},application/json")["apiVersion"].endswith("/v2")
+    assert discovered("/api", f"{AGGREGATED},{AGGREGATED_BETA},application/json")["apiVersion"].endswith("/v2")
 
 
 @pytest.mark.parametrize(
@@ -96,17 +96,17 @@ def test_the_first_aggregated_version_wins() -> None:
     ["application/json", "*/*", "", "application/json;g=apidiscovery.k8s.io;v=v3;as=APIGroupDiscoveryList,*/*"],
 )
 def test_who_does_not_ask_for_an_aggregated_version_known_here_gets_plain_documents(accept: str) -> None:
-    assert found("/api", accept)["kind"] == "APIVersions"
+    assert discovered("/api", accept)["kind"] == "APIVersions"
 
 
 @pytest.mark.conformance("Aggregated Discovery Interface")
 def test_both_forms_tell_of_the_same_resources() -> None:
     for top, prefix in (("/api", "/api"), ("/apis", "/apis")):
-        for group in found(top, AGGREGATED)["items"]:
+        for group in discovered(top, AGGREGATED)["items"]:
             for version in group["versions"]:
                 name = group["metadata"]["name"]
                 plain = resources("/".join(filter(None, (prefix, name, version["version"]))))
-                told = {
+                verbs_by_resource = {
                     name: verbs
                     for resource in version["resources"]
                     for name, verbs in [
@@ -117,12 +117,12 @@ def test_both_forms_tell_of_the_same_resources() -> None:
                         ),
                     ]
                 }
-                assert told == {name: entry["verbs"] for name, entry in plain.items()}
+                assert verbs_by_resource == {name: entry["verbs"] for name, entry in plain.items()}
 
 
 @pytest.mark.parametrize("path", ["/api", "/apis", "/api/v1", "/apis/apps", "/apis/apps/v1", "/version", "/openapi/v3"])
 def test_a_trailing_slash_changes_nothing(path: str) -> None:
-    assert found(f"{path}/") == found(path)
+    assert discovered(f"{path}/") == discovered(path)
 
 
 @pytest.mark.parametrize(
@@ -149,16 +149,16 @@ def test_other_paths_are_left_to_others(path: str) -> None:
 
 
 def test_every_document_of_the_index_is_served_at_the_url_that_it_gives() -> None:
-    places = found("/openapi/v3")["paths"]
+    places = discovered("/openapi/v3")["paths"]
     assert {"api/v1", "apis/apps/v1"} <= places.keys()
     for place in places.values():
         url = place["serverRelativeURL"]
         assert re.search(r"\?hash=[0-9A-F]+$", url)
-        assert found(url)["openapi"].startswith("3.")
+        assert discovered(url)["openapi"].startswith("3.")
 
 
 def test_patches_advertise_that_the_server_validates_fields() -> None:
-    document = found("/openapi/v3/apis/apps/v1")
+    document = discovered("/openapi/v3/apis/apps/v1")
     patch = document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
     assert {"fieldValidation", "dryRun", "fieldManager"} <= {each["name"] for each in patch["parameters"]}
 
@@ -167,8 +167,8 @@ def test_older_clients_learn_in_protobuf_that_the_server_checks_each_kind() -> N
     answer = discover(get("/openapi/v2", accept="application/com.github.proto-openapi.spec.v2@v1.0+protobuf"))
     assert answer is not None
     assert answer.content_type == "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
-    told = re.findall(rb'{"group":"([^"]*)","kind":"([^"]+)","version":"([^"]+)"}', answer.body)
-    assert {tuple(part.decode() for part in each) for each in told} == {
+    triples = re.findall(rb'{"group":"([^"]*)","kind":"([^"]+)","version":"([^"]+)"}', answer.body)
+    assert {tuple(part.decode() for part in each) for each in triples} == {
         (kind.group, kind.kind, kind.version) for kind in kinds.SERVED
     }
     assert answer.body.count(b"fieldValidation") == answer.body.count(b"dryRun") == len(kinds.SERVED)

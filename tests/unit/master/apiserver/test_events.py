@@ -39,9 +39,11 @@ async def test_an_event_is_seen_in_both_groups(api: Api) -> None:
     await api.made("POST", CORE, OLDER_FORM)
     made = await api.made("POST", NEWER, NEWER_FORM)
     assert (made["apiVersion"], made["note"]) == ("events.k8s.io/v1", "scaled")
-    found = await api.made("GET", f"{CORE}/new")
-    assert (found["apiVersion"], found["message"], found["involvedObject"]) == ("v1", "scaled", POD)
-    assert found["reportingComponent"] == "example.com/scaler" and found["eventTime"] == NEWER_FORM["eventTime"]
+    core_event = await api.made("GET", f"{CORE}/new")
+    assert (core_event["apiVersion"], core_event["message"], core_event["involvedObject"]) == ("v1", "scaled", POD)
+    assert (
+        core_event["reportingComponent"] == "example.com/scaler" and core_event["eventTime"] == NEWER_FORM["eventTime"]
+    )
     listed = await api.made("GET", NEWER)
     assert (listed["kind"], listed["apiVersion"]) == ("EventList", "events.k8s.io/v1")
     assert [each["note"] for each in listed["items"]] == ["scaled", "pulled"]
@@ -62,11 +64,11 @@ async def test_a_newer_event_is_found_patched_updated_and_deleted(api: Api) -> N
     again = {"count": 2, "lastObservedTime": "2026-01-02T03:05:05.000006Z"}
     strategic = "application/strategic-merge-patch+json"
     await api.made("PATCH", f"{NEWER}/new", {"series": again}, content_type=strategic)
-    found = await api.made("GET", f"{NEWER}/new")
-    made["metadata"], metadata = found["metadata"], made["metadata"]
-    assert found == {**made, "series": again} and metadata["uid"] == found["metadata"]["uid"]
+    newer_event = await api.made("GET", f"{NEWER}/new")
+    made["metadata"], metadata = newer_event["metadata"], made["metadata"]
+    assert newer_event == {**made, "series": again} and metadata["uid"] == newer_event["metadata"]["uid"]
     often = {"count": 100, "lastObservedTime": "2026-01-02T03:06:05.000006Z"}
-    await api.made("PUT", f"{NEWER}/new", {**found, "series": often})
+    await api.made("PUT", f"{NEWER}/new", {**newer_event, "series": often})
     assert (await api.made("GET", f"{NEWER}/new"))["series"] == often
     await api.made("DELETE", f"{NEWER}/new")
     assert (await api.made("GET", everywhere))["items"] == []

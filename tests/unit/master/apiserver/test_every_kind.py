@@ -20,9 +20,9 @@ conformance, param = pytest.mark.conformance, pytest.param
 
 
 def path_of(kind: str, *, everywhere: bool = False) -> str:
-    found = by_name(kind)
-    root = f"/apis/{found.api_version}" if found.group else f"/api/{found.version}"
-    return f"{root}/{'namespaces/default/' if found.namespaced and not everywhere else ''}{found.plural}"
+    kind_info = by_name(kind)
+    root = f"/apis/{kind_info.api_version}" if kind_info.group else f"/api/{kind_info.version}"
+    return f"{root}/{'namespaces/default/' if kind_info.namespaced and not everywhere else ''}{kind_info.plural}"
 
 
 def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> dict[str, Any]:
@@ -108,10 +108,10 @@ def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> 
     ],
 )
 async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind: str) -> None:
-    found, path = by_name(kind), path_of(kind)
-    served = await api.made("GET", f"/apis/{found.api_version}" if found.group else "/api/v1")
-    (told,) = (each for each in served["resources"] if each["name"] == found.plural)
-    assert set(told["verbs"]) == VERBS
+    kind_info, path = by_name(kind), path_of(kind)
+    served = await api.made("GET", f"/apis/{kind_info.api_version}" if kind_info.group else "/api/v1")
+    (resource,) = (each for each in served["resources"] if each["name"] == kind_info.plural)
+    assert set(resource["verbs"]) == VERBS
 
     first, second, stranger = (
         f"{name}.example.com" if kind == "CustomResourceDefinition" else name for name in ("as", "bs", "cs")

@@ -36,8 +36,8 @@ def of_worker(api: Api) -> FakeWorker:
 
 async def test_a_piece_goes_to_the_node_at_once(api: Api) -> None:
     worker, piece = of_worker(api), bytes(700_000)
-    told = await api.made("PUT", f"{PATH}?node=w1&size=900000&offset=5", piece)
-    assert told == {"bytes": 700_005, "complete": False}
+    answer = await api.made("PUT", f"{PATH}?node=w1&size=900000&offset=5", piece)
+    assert answer == {"bytes": 700_005, "complete": False}
     assert worker.opened == [("w1", "image.blob.put", {"digest": DIGEST, "size_bytes": 900000, "offset": 5})]
     assert b"".join(worker.heard) == piece and len(worker.heard) > 1
 

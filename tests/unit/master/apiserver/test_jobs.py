@@ -36,9 +36,9 @@ async def test_a_job_is_selected_by_its_uid_and_can_be_replaced_by_its_own_manif
 async def test_jobs_are_found_by_how_many_pods_succeeded(api: Api) -> None:
     await api.made("POST", JOBS, job())
     await api.made("PUT", f"{JOBS}/sum/status", {**job(), "status": {"succeeded": 1}})
-    for number, found in ((0, 0), (1, 1)):
+    for number, count in ((0, 0), (1, 1)):
         listed = await api.made("GET", f"{JOBS}?fieldSelector=status.successful%3D{number}")
-        assert len(listed["items"]) == found
+        assert len(listed["items"]) == count
 
 
 async def test_a_cron_job_is_warned_of_pods_that_its_namespace_will_not_take(api: Api) -> None:

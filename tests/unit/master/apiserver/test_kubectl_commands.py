@@ -44,8 +44,8 @@ async def test_of_the_cluster(api: Api, tmp_path: Path) -> None:
 )
 async def test_of_a_pod(api: Api, tmp_path: Path) -> None:
     async def image() -> str:
-        found: str = (await api.made("GET", f"{PODS}/one"))["spec"]["containers"][0]["image"]
-        return found
+        image_name: str = (await api.made("GET", f"{PODS}/one"))["spec"]["containers"][0]["image"]
+        return image_name
 
     async with kubectl_for(api, tmp_path) as kubectl:
         await kubectl("run", "one", "--image=web:1", "--restart=Never")
@@ -85,8 +85,8 @@ async def test_of_a_replication_controller_and_services_in_front_of_it(api: Api,
             "service/rm2": ("Name: rm2", "Selector: app=p", "Type: ClusterIP", "Port: <unset> 1234/TCP"),
             "namespace/default": ("Name: default", "Status: Active"),
         }.items():
-            told = " ".join((await shown(kubectl, "describe", what)).split())
-            assert [word for word in words if word not in told] == []
+            output = " ".join((await shown(kubectl, "describe", what)).split())
+            assert [word for word in words if word not in output] == []
 
 
 @pytest.mark.conformance("Kubectl, proxy port zero", "Kubectl, proxy socket")

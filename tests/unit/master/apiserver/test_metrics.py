@@ -29,10 +29,10 @@ async def measured(api: Api) -> Api:
     for node in ("w1", "w2"):
         api.store.put(Node(metadata=ObjectMeta(name=node, labels={"zone": node})))
     pods = [PodUsage(uid, (ContainerUsage("main", 250_000_000, 64 * MIB),)) for uid in (*uids.values(), "gone")]
-    told = {"w1": NodeUsage(1_700_000_000.5, 10.0, 1_500_000_000, 900 * MIB, tuple(pods))}
+    usage_by_node = {"w1": NodeUsage(1_700_000_000.5, 10.0, 1_500_000_000, 900 * MIB, tuple(pods))}
 
     async def usage() -> Mapping[str, NodeUsage]:
-        return told
+        return usage_by_node
 
     api.handler = ApiHandler(dataclasses.replace(api.deps, usage_fn=usage))
     return api
@@ -41,10 +41,10 @@ async def measured(api: Api) -> Api:
 async def test_nodes_that_were_measured_are_listed(measured: Api) -> None:
     listed = (await measured.call("GET", f"{ROOT}/nodes")).value
     assert (listed["kind"], listed["apiVersion"]) == ("NodeMetricsList", "metrics.k8s.io/v1beta1")
-    (found,) = listed["items"]
-    assert found["metadata"]["name"] == "w1" and found["metadata"]["labels"] == {"zone": "w1"}
-    assert found["usage"] == {"cpu": "1500000000n", "memory": "921600Ki"}
-    assert (found["timestamp"], found["window"]) == ("2023-11-14T22:13:20Z", "10.000s")
+    (node_metrics,) = listed["items"]
+    assert node_metrics["metadata"]["name"] == "w1" and node_metrics["metadata"]["labels"] == {"zone": "w1"}
+    assert node_metrics["usage"] == {"cpu": "1500000000n", "memory": "921600Ki"}
+    assert (node_metrics["timestamp"], node_metrics["window"]) == ("2023-11-14T22:13:20Z", "10.000s")
 
 
 @pytest.mark.parametrize(
@@ -65,9 +65,9 @@ async def test_lists_are_cut_by_namespace_and_selector(measured: Api, path: str,
 
 
 async def test_one_pod_shows_its_containers(measured: Api) -> None:
-    found = (await measured.call("GET", f"{ROOT}/namespaces/default/pods/a")).value
-    assert found["kind"] == "PodMetrics"
-    assert found["containers"] == [{"name": "main", "usage": {"cpu": "250000000n", "memory": "65536Ki"}}]
+    pod_metrics = (await measured.call("GET", f"{ROOT}/namespaces/default/pods/a")).value
+    assert pod_metrics["kind"] == "PodMetrics"
+    assert pod_metrics["containers"] == [{"name": "main", "usage": {"cpu": "250000000n", "memory": "65536Ki"}}]
 
 
 @pytest.mark.parametrize("path", ["/nodes/w2", "/nodes/none", "/namespaces/default/pods/none"])
@@ -83,8 +83,8 @@ async def test_viewers_may_look_and_nobody_may_write(measured: Api) -> None:
 
 
 async def test_clients_discover_it(measured: Api) -> None:
-    found = (await measured.call("GET", "/apis/metrics.k8s.io")).value
-    assert found["preferredVersion"]["groupVersion"] == "metrics.k8s.io/v1beta1"
+    group = (await measured.call("GET", "/apis/metrics.k8s.io")).value
+    assert group["preferredVersion"]["groupVersion"] == "metrics.k8s.io/v1beta1"
     resources = (await measured.call("GET", ROOT)).value["resources"]
     assert {(each["name"], tuple(each["verbs"])) for each in resources} == {
         ("nodes", ("get", "list")),

@@ -26,8 +26,8 @@ def priority_class(name: str, value: int, **fields: Any) -> dict[str, Any]:
 async def made(api: Api, **spec: Any) -> dict[str, Any]:
     answer = await api.call("POST", PODS, pod("p", **spec))
     assert answer.status == 201, answer.value
-    found: dict[str, Any] = answer.value["spec"]
-    return found
+    stored_spec: dict[str, Any] = answer.value["spec"]
+    return stored_spec
 
 
 @pytest.mark.parametrize(

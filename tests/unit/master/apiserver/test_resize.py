@@ -36,9 +36,9 @@ async def test_a_whole_pod_may_be_put_and_is_then_the_same_at_both_places(api: A
     made = await api.made("POST", PODS, pod("p", containers=[container()]))
     made["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "200m", "memory": "64Mi"}
     await api.made("PUT", f"{PODS}/p/resize", made)
-    found = await api.made("GET", f"{PODS}/p/resize")
-    assert found["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "200m"
-    assert found == await api.made("GET", f"{PODS}/p")
+    resized = await api.made("GET", f"{PODS}/p/resize")
+    assert resized["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "200m"
+    assert resized == await api.made("GET", f"{PODS}/p")
 
 
 async def test_what_the_pod_asks_for_as_a_whole_changes_too_but_stays(api: Api) -> None:

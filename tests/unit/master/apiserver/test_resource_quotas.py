@@ -29,9 +29,9 @@ def quota(name: str = "quota", **hard: str) -> dict[str, Any]:
 
 
 def used(api: Api) -> dict[str, str]:
-    found = api.store.view().get(ResourceQuota, "default", "quota")
-    assert found is not None
-    return found.status.used
+    stored_quota = api.store.view().get(ResourceQuota, "default", "quota")
+    assert stored_quota is not None
+    return stored_quota.status.used
 
 
 async def test_a_write_takes_its_share_with_it_and_one_too_many_is_refused(api: Api) -> None:
@@ -148,10 +148,10 @@ async def test_kubectl_shows_what_is_bounded(api: Api, tmp_path: Path) -> None:
             for words in (("quota", "quota"), ("limits", "bounds"), ("ns", "default"))
         ]
     quota_told, limits_told, both = (" ".join(each.split()) for each in described)
-    for told in (quota_told, both):
-        assert "count/configmaps 1 3" in told
-    for told in (limits_told, both):
-        assert "Container cpu 100m 1 1 1 4" in told
+    for output in (quota_told, both):
+        assert "count/configmaps 1 3" in output
+    for output in (limits_told, both):
+        assert "Container cpu 100m 1 1 1 4" in output
 
 
 async def test_objects_of_custom_kinds_are_counted_by_their_definitions_name(api: Api) -> None:

@@ -27,9 +27,9 @@ async def ask(
     request = Request("POST", "/", headers={"content-type": content_type}, body=body)
     answer = await review(ResourceTarget(kinds.by_name(kind)), request, identity, (state or State()).view())
     assert answer.status == 201
-    found: dict[str, Any] = json.loads(answer.body)
-    assert found["kind"] == kind
-    return found
+    reviewed: dict[str, Any] = json.loads(answer.body)
+    assert reviewed["kind"] == kind
+    return reviewed
 
 
 async def may(identity: Identity, state: State, **attributes: str) -> bool:

@@ -34,8 +34,8 @@ from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS
 def test_a_path_names_its_target(path: str, kind: str, namespace: str, name: str, subresource: str) -> None:
     target = resource_target(path)
     assert target is not None
-    found = (target.kind.kind, target.namespace, target.name, target.subresource)
-    assert found == (kind, namespace, name, subresource)
+    parts = (target.kind.kind, target.namespace, target.name, target.subresource)
+    assert parts == (kind, namespace, name, subresource)
 
 
 @pytest.mark.parametrize(

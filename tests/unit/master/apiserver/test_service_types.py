@@ -36,10 +36,10 @@ async def test_a_service_has_what_its_new_type_has(api: Api, before: str, after:
     await api.made("POST", SERVICES, service(**spec(before)))
     for kind in (before, after):
         await api.made("PATCH", f"{SERVICES}/web", {"spec": spec(kind)}, content_type="application/merge-patch+json")
-        found = await api.made("GET", f"{SERVICES}/web")
-        address = found["spec"].get("clusterIP")
+        stored = await api.made("GET", f"{SERVICES}/web")
+        address = stored["spec"].get("clusterIP")
         assert bool(address) is (kind != "ExternalName")
-        assert ("nodePort" in found["spec"]["ports"][0]) is (kind == "NodePort")
+        assert ("nodePort" in stored["spec"]["ports"][0]) is (kind == "NodePort")
         zone = Zone()
         zone.update(known(*api.store.view().list(Service)))
         records = zone.records("web.default.svc.cluster.local")

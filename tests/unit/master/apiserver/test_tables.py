@@ -24,8 +24,8 @@ KUBECTL = (
 
 def table_of(form: IncludeObject = IncludeObject.METADATA, *, with_columns: bool = True) -> dict[str, Any]:
     made = tables.table(kinds.by_name("Pod"), [POD], ListMeta(resource_version="7"), form, NOW, with_columns)
-    found: dict[str, Any] = json.loads(made)
-    return found
+    document: dict[str, Any] = json.loads(made)
+    return document
 
 
 @pytest.mark.parametrize(
@@ -85,9 +85,9 @@ def test_a_bookmark_carries_its_revision_in_every_form(form: IncludeObject) -> N
 
 @pytest.mark.parametrize("kind", [kind.kind for kind in kinds.KINDS if kind.stored])
 def test_every_kind_fills_every_column(kind: str) -> None:
-    found = kinds.by_name(kind)
-    obj = found.cls(metadata=ObjectMeta(name="a"))
-    made = json.loads(tables.table(found, [obj], ListMeta(), IncludeObject.NONE, NOW))
+    kind_info = kinds.by_name(kind)
+    obj = kind_info.cls(metadata=ObjectMeta(name="a"))
+    made = json.loads(tables.table(kind_info, [obj], ListMeta(), IncludeObject.NONE, NOW))
     assert len(made["rows"][0]["cells"]) == len(made["columnDefinitions"])
 
 

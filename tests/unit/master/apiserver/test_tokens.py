@@ -23,12 +23,12 @@ async def test_a_token_can_be_asked_for_and_reviewed(api):
     ends = dt.datetime.fromisoformat(status["expirationTimestamp"]).timestamp()
     assert 1190 < ends - EPOCH_SECONDS < 1210
     review = {"spec": {"token": status["token"], "audiences": ["vault", "other"]}}
-    found = (await api.made("POST", REVIEWS, review))["status"]
-    assert found["authenticated"] and found["audiences"] == ["vault"]
-    assert found["user"]["username"] == "system:serviceaccount:default:web"
-    assert "system:authenticated" in found["user"]["groups"]
-    found = (await api.made("POST", REVIEWS, {"spec": {"token": status["token"]}}))["status"]
-    assert not found.get("authenticated") and "is for vault" in found["error"]
+    review_status = (await api.made("POST", REVIEWS, review))["status"]
+    assert review_status["authenticated"] and review_status["audiences"] == ["vault"]
+    assert review_status["user"]["username"] == "system:serviceaccount:default:web"
+    assert "system:authenticated" in review_status["user"]["groups"]
+    review_status = (await api.made("POST", REVIEWS, {"spec": {"token": status["token"]}}))["status"]
+    assert not review_status.get("authenticated") and "is for vault" in review_status["error"]
 
 
 async def test_only_an_account_that_is_there_has_tokens(api):

@@ -50,8 +50,8 @@ class Seen:
         return self._taken()
 
     def _taken(self) -> list[tuple[str, str]]:
-        found, self.events = self.events, []
-        return [(event["type"], event["object"].get("metadata", {}).get("name", "")) for event in found]
+        events, self.events = self.events, []
+        return [(event["type"], event["object"].get("metadata", {}).get("name", "")) for event in events]
 
 
 @asynccontextmanager

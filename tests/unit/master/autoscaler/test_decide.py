@@ -71,8 +71,10 @@ class Cluster(World):
 
     def starts(self, number: int, seconds_ago: int, ready: str = "True", phase: str = "Running") -> None:
         at = self.now.wall - timedelta(seconds=seconds_ago)
-        told = PodCondition(type="Ready", status=ready, last_transition_time=at)
-        self.change(self.get(Pod, f"web-{number}"), status={"phase": phase, "start_time": at, "conditions": (told,)})
+        condition = PodCondition(type="Ready", status=ready, last_transition_time=at)
+        self.change(
+            self.get(Pod, f"web-{number}"), status={"phase": phase, "start_time": at, "conditions": (condition,)}
+        )
 
     def uses(self) -> dict[str, NodeUsage]:
         uses = tuple(
@@ -182,19 +184,19 @@ def test_policies_bound_how_fast_replicas_come(
     rules: dict[str, Any], after_a_look: int, after_half_a_minute: int, after_a_minute: int
 ) -> None:
     cluster = Cluster(4.0, 4.0, behavior=behavior(up=HPAScalingRules(**rules)))
-    found = [cluster.replicas_after(), cluster.replicas_after(30), cluster.replicas_after(31)]
-    assert found == [after_a_look, after_half_a_minute, after_a_minute]
+    replicas = [cluster.replicas_after(), cluster.replicas_after(30), cluster.replicas_after(31)]
+    assert replicas == [after_a_look, after_half_a_minute, after_a_minute]
 
 
-@pytest.mark.parametrize(("rules", "found"), [({"policies": (ONE_A_MINUTE,)}, [3, 3, 2]), ({}, [1, 1, 1])])
-def test_policies_bound_how_fast_replicas_go(rules: dict[str, Any], found: list[int]) -> None:
+@pytest.mark.parametrize(("rules", "expected"), [({"policies": (ONE_A_MINUTE,)}, [3, 3, 2]), ({}, [1, 1, 1])])
+def test_policies_bound_how_fast_replicas_go(rules: dict[str, Any], expected: list[int]) -> None:
     gentle = HPAScalingRules(stabilization_window_seconds=0, **rules)
     cluster = Cluster(0.01, 0.01, 0.01, 0.01, behavior=behavior(down=gentle))
-    assert [cluster.replicas_after(1), cluster.replicas_after(30), cluster.replicas_after(31)] == found
+    assert [cluster.replicas_after(1), cluster.replicas_after(30), cluster.replicas_after(31)] == expected
 
 
 @pytest.mark.parametrize(
-    ("replicas", "spec", "wanted", "told"),
+    ("replicas", "spec", "wanted", "conditions"),
     [
         (0, {}, 0, {"ScalingActive": ("False", "ScalingDisabled")}),
         (2, {"max_replicas": 3}, 3, {"ScalingLimited": ("True", "TooManyReplicas")}),
@@ -202,10 +204,10 @@ def test_policies_bound_how_fast_replicas_go(rules: dict[str, Any], found: list[
         (1, {"min_replicas": 3}, 3, {"AbleToScale": ("True", "SucceededRescale")}),
     ],
 )
-def test_bounds(replicas: int, spec: dict[str, Any], wanted: int, told: dict[str, Any]) -> None:
+def test_bounds(replicas: int, spec: dict[str, Any], wanted: int, conditions: dict[str, Any]) -> None:
     cluster = Cluster(1.0, 1.0, replicas=replicas, **spec)
     assert cluster.replicas_after() == wanted
-    assert told.items() <= cluster.told.items()
+    assert conditions.items() <= cluster.told.items()
 
 
 OF_PODS = {

@@ -57,7 +57,7 @@ def quota(**hard: str) -> ResourceQuota:
     return ResourceQuota(metadata=ObjectMeta(name="few", namespace="default"), spec=ResourceQuotaSpec(hard=named))
 
 
-def told(plan: Any) -> list[str]:
+def failure_messages(plan: Any) -> list[str]:
     return [note.message for note in plan.events if note.reason == "FailedCreate"]
 
 
@@ -66,11 +66,11 @@ def test_a_replica_set_gets_as_many_pods_as_there_is_room_for_and_the_rest_later
     world.put(quota(pods="2"))
     world.put(replica_set(replicas=5))
     refused = "Error creating: exceeded quota: few, requested: pods=1, used: pods=2, limited: pods=2"
-    assert told(world.step(decide, WEB, world.names)) == [refused]
+    assert failure_messages(world.step(decide, WEB, world.names)) == [refused]
     assert len(world.list(Pod)) == 2
     assert world.get(ResourceQuota, "few").status.used == {"pods": "2"}
     plan = world.step(decide, WEB, world.names)
-    assert told(plan) == [refused] and plan.wake_at is not None
+    assert failure_messages(plan) == [refused] and plan.wake_at is not None
     assert world.get(type(replica_set()), "web").status.replicas == 2
     world.remove(world.list(Pod)[0])
     world.settle(decide, WEB, world.names)
@@ -111,7 +111,7 @@ def test_a_pod_does_not_come_without_the_claim_that_a_quota_refuses() -> None:
     claim = PersistentVolumeClaim(metadata=ObjectMeta(name="data"))
     world.put(stateful_set(replicas=1, volume_claim_templates=(claim,)))
     plan = world.step(statefulset.decide, DB)
-    assert "requested: persistentvolumeclaims=1" in told(plan)[0]
+    assert "requested: persistentvolumeclaims=1" in failure_messages(plan)[0]
     assert world.list(Pod) == world.list(PersistentVolumeClaim) == []
 
 
@@ -123,7 +123,7 @@ def test_a_run_that_a_quota_refuses_stays_due() -> None:
     world.seconds += 60
     tick = Key("CronJob", "default", "tick")
     plan = world.step(cronjob.decide, tick)
-    assert len(told(plan)) == 1 and world.get(CronJob, "tick").status.last_schedule_time is None
+    assert len(failure_messages(plan)) == 1 and world.get(CronJob, "tick").status.last_schedule_time is None
     world.put(with_metadata(quota(count__jobs_batch="1"), uid="few"))
     world.step(cronjob.decide, tick)
     assert len(world.list(Job)) == 1

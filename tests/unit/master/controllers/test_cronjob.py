@@ -34,8 +34,8 @@ class Clockwork(World):
 
     @property
     def cron_job(self) -> CronJob:
-        found: CronJob = self.get(CronJob, "tick")
-        return found
+        cron_job: CronJob = self.get(CronJob, "tick")
+        return cron_job
 
     def jobs(self) -> list[str]:
         """Names, of each the minute since the start of the world."""
@@ -108,7 +108,7 @@ def test_a_name_that_is_taken_is_left_to_whom_it_belongs() -> None:
 
 
 @pytest.mark.parametrize(
-    ("deadline", "minute", "made", "told"),
+    ("deadline", "minute", "made", "reasons"),
     [
         (None, 42, ["40"], ["SuccessfulCreate"]),
         (None, 525, ["525"], ["TooManyMissedTimes", "SuccessfulCreate"]),
@@ -119,11 +119,11 @@ def test_a_name_that_is_taken_is_left_to_whom_it_belongs() -> None:
     ],
 )
 def test_of_missed_runs_the_newest_is_made_up_for(
-    deadline: int | None, minute: int, made: list[str], told: list[str]
+    deadline: int | None, minute: int, made: list[str], reasons: list[str]
 ) -> None:
     clockwork = Clockwork(startingDeadlineSeconds=deadline)
     clockwork.at(minute)
-    assert (clockwork.jobs(), clockwork.told) == (made, told)
+    assert (clockwork.jobs(), clockwork.told) == (made, reasons)
 
 
 @pytest.mark.conformance("CronJob AllowConcurrent", "CronJob ForbidConcurrent", "CronJob ReplaceConcurrent")

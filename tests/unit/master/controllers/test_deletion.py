@@ -218,8 +218,8 @@ def test_a_namespace_ends_when_first_its_pods_and_then_everything_in_it_is_gone(
     assert len(world.list(ConfigMap)) == len(world.list(Service)) == 1
     terminating = world.get(Namespace, "default", "")
     assert terminating.status.phase == "Terminating"
-    told = {each.type: (each.status, each.message) for each in terminating.status.conditions}
-    assert told["NamespaceContentRemaining"] == ("True", "Some resources are remaining: ConfigMap, Pod, Service")
+    conditions = {each.type: (each.status, each.message) for each in terminating.status.conditions}
+    assert conditions["NamespaceContentRemaining"] == ("True", "Some resources are remaining: ConfigMap, Pod, Service")
     ending = world.get(Pod, "a")
     assert ending.metadata.deletion_timestamp is not None
     world.remove(ending)

@@ -83,8 +83,8 @@ def test_what_a_budget_allows(
     cluster.put(budget(**spec))
     cluster.settle(decide, WEB)
     status = cluster.get(PodDisruptionBudget, "web").status
-    told = (status.disruptions_allowed, status.current_healthy, status.desired_healthy, status.expected_pods)
-    assert told == expected
+    counts = (status.disruptions_allowed, status.current_healthy, status.desired_healthy, status.expected_pods)
+    assert counts == expected
     (condition,) = status.conditions
     assert (condition.type, condition.status) == ("DisruptionAllowed", "True" if expected[0] else "False")
     assert status.observed_generation == 1

@@ -140,12 +140,12 @@ def test_hints_name_the_zone_and_the_node_that_a_service_prefers(distribution, n
     running(world, "a")
     unready = running(world, "b", ready=False)
     settle(world)
-    found = {each.target_ref.name: each for part in world.list(EndpointSlice) for each in part.endpoints}
-    assert found["a"].zone == "a"
-    hints = found["a"].hints
+    by_pod = {each.target_ref.name: each for part in world.list(EndpointSlice) for each in part.endpoints}
+    assert by_pod["a"].zone == "a"
+    hints = by_pod["a"].hints
     assert ([each.name for each in hints.for_nodes] if hints else []) == nodes
     assert ([each.name for each in hints.for_zones] if hints else []) == zones
-    assert found[unready.metadata.name].hints is None
+    assert by_pod[unready.metadata.name].hints is None
 
 
 def test_a_new_zone_of_a_node_wakes_the_services():
@@ -167,13 +167,13 @@ def test_a_service_of_both_families_has_slices_of_each_and_endpoints_of_its_firs
     world.change(made, status={"pod_ips": (PodIP(ip=four), PodIP(ip="fd70::5"))})
     only_four = running(world, "b")
     settle(world)
-    found = {
+    addresses = {
         (part.address_type, address)
         for part in world.list(EndpointSlice)
         for each in part.endpoints
         for address in each.addresses
     }
-    assert found == {("IPv6", "fd70::5"), ("IPv4", four), ("IPv4", only_four.status.pod_ip)}
+    assert addresses == {("IPv6", "fd70::5"), ("IPv4", four), ("IPv4", only_four.status.pod_ip)}
     (shown,) = world.list(Endpoints)
     assert [address.ip for subset in shown.subsets for address in subset.addresses] == ["fd70::5"]
 

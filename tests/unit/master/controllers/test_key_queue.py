@@ -12,10 +12,10 @@ A, B = Key("Pod", "default", "a"), Key("Pod", "default", "b")
 
 
 def taken(table, now):
-    found = []
+    keys = []
     while (key := table.pop(now)) is not None:
-        found.append(key)
-    return found
+        keys.append(key)
+    return keys
 
 
 def test_keys_are_taken_once_in_the_order_of_their_wakes():

@@ -45,8 +45,8 @@ class Balanced(World):
 
     def use(self, *pools: AddressPool) -> None:
         spec = ClusterSettingsSpec(load_balancer=LoadBalancerSettings(pools=pools))
-        found = self.get(ClusterSettings, "cluster", "")
-        made = found or ClusterSettings(metadata=ObjectMeta(name="cluster"))
+        existing = self.get(ClusterSettings, "cluster", "")
+        made = existing or ClusterSettings(metadata=ObjectMeta(name="cluster"))
         self.put(msgspec.structs.replace(made, spec=spec))
 
     def serve(self, name: str = "web", annotations: dict[str, str] | None = None, **spec: Any) -> Service:
@@ -59,8 +59,8 @@ class Balanced(World):
     def look(self, name: str = "web") -> Service:
         self.seen.update({each: self.seconds for each in self.seen if each not in self.dead})
         self.settle(load_balancers.decide, ALL, self.judge)
-        found: Service = self.get(Service, name)
-        return found
+        service: Service = self.get(Service, name)
+        return service
 
     def pass_time(self, seconds: float) -> None:
         for _ in range(round(10 * seconds)):
@@ -121,8 +121,8 @@ def test_a_hosts_own_address_is_given_to_nobody_although_a_pool_has_it() -> None
 
 def test_another_implementations_class_is_left_alone() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.201"))
-    found = world.serve(load_balancer_class="example.org/theirs")
-    assert (found.status.load_balancer, found.status.conditions) == (None, ())
+    service = world.serve(load_balancer_class="example.org/theirs")
+    assert (service.status.load_balancer, service.status.conditions) == (None, ())
 
 
 def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None:
@@ -205,16 +205,16 @@ def test_labels_and_the_pools_selector_say_which_nodes_announce() -> None:
     assert api.announcer(world.look()) == "n3"
     meta = msgspec.structs.replace(made.metadata, labels={"edge": "yes", api.EXCLUDED_LABEL: ""})
     world.put(msgspec.structs.replace(made, metadata=meta))
-    found = world.look()
-    assert (api.announcer(found), api.addresses(found)) == ("n3", ("10.77.0.200",)), "nobody could do better"
+    service = world.look()
+    assert (api.announcer(service), api.addresses(service)) == ("n3", ("10.77.0.200",)), "nobody could do better"
 
 
 def test_a_service_that_is_no_load_balancer_any_more_has_no_address() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220"))
     service = world.serve()
-    found = world.change(service, spec={"type": "ClusterIP"})
-    found = world.look()
-    assert (api.addresses(found), found.status.conditions) == ((), ())
+    stored = world.change(service, spec={"type": "ClusterIP"})
+    stored = world.look()
+    assert (api.addresses(stored), stored.status.conditions) == ((), ())
 
 
 @given(st.sets(st.sampled_from([f"n{n}" for n in range(12)]), min_size=2), st.data())

@@ -18,12 +18,14 @@ MINE = Taint(key="gpu", value="yes", effect="NoSchedule")
 
 
 def node(*taints: Taint, **conditions: Any) -> Node:
-    told = tuple(NodeCondition(type=type_, status=status) for type_, status in conditions.items())
-    return Node(metadata=ObjectMeta(name="w1"), spec=NodeSpec(taints=taints), status=NodeStatus(conditions=told))
+    node_conditions = tuple(NodeCondition(type=type_, status=status) for type_, status in conditions.items())
+    return Node(
+        metadata=ObjectMeta(name="w1"), spec=NodeSpec(taints=taints), status=NodeStatus(conditions=node_conditions)
+    )
 
 
-def keys(found: Node) -> set[tuple[str, str]]:
-    return {(taint.key, taint.effect) for taint in wanted_taints(found, EPOCH)}
+def keys(subject: Node) -> set[tuple[str, str]]:
+    return {(taint.key, taint.effect) for taint in wanted_taints(subject, EPOCH)}
 
 
 @pytest.mark.parametrize(

@@ -29,8 +29,8 @@ def settings(**spec: str) -> ClusterSettings:
 
 def decided(world: World) -> ClusterSettings:
     world.settle(overlay_mode.decide, KEY)
-    found: ClusterSettings = world.get(ClusterSettings, "cluster", "")
-    return found
+    cluster_settings: ClusterSettings = world.get(ClusterSettings, "cluster", "")
+    return cluster_settings
 
 
 def put(world: World, *nodes: Node) -> World:

@@ -133,5 +133,5 @@ def test_two_that_are_each_others_sum_come_to_rest(world: World) -> None:
 )
 def test_people_may_what_they_know_from_kubernetes(verb: str, group: str, resource: str, who: str) -> None:
     asked = Attributes(verb, group, *resource.split("/"))
-    found = [name for name in ("view", "edit", "admin") if any(allows(rule, asked) for rule in ROLES[name].rules)]
-    assert found == who.split()
+    allowing = [name for name in ("view", "edit", "admin") if any(allows(rule, asked) for rule in ROLES[name].rules)]
+    assert allowing == who.split()

@@ -207,15 +207,15 @@ def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_ol
         keys = list(dict.fromkeys([*keys, *(key for each in changes for key in affected(each, world.view))]))
         if keys:
             world.step(service_addresses.decide, keys.pop(chance.randrange(len(keys))), ranges)
-    found = {each.metadata.name: each.spec for each in world.list(Service)}
-    assert len({each.cluster_ip for each in found.values()} - {None}) == len(found)
-    assert len({each.ports[0].node_port for each in found.values()} - {None}) == len(found)
+    specs = {each.metadata.name: each.spec for each in world.list(Service)}
+    assert len({each.cluster_ip for each in specs.values()} - {None}) == len(specs)
+    assert len({each.ports[0].node_port for each in specs.values()} - {None}) == len(specs)
     for address in ("10.96.0.1", "10.96.0.2"):
         first = next((name for name, (ip, _) in asked.items() if ip == address), None)
-        assert first is None or found[first].cluster_ip == address
+        assert first is None or specs[first].cluster_ip == address
     for number in (30_001, 30_002):
         first = next((name for name, (_, port) in asked.items() if port == number), None)
-        assert first is None or found[first].ports[0].node_port == number
+        assert first is None or specs[first].ports[0].node_port == number
 
 
 def test_a_new_service_concerns_only_itself_and_who_holds_the_same_place():

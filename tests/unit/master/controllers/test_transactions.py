@@ -67,8 +67,8 @@ def test_a_controller_manages_what_it_changes_of_a_clients_object_but_no_status(
         assert codec.decode("ReplicaSet", txn.writes[0].data).metadata.managed_fields == managers
         scaled = msgspec.structs.replace(counted, spec=msgspec.structs.replace(stored.spec, replicas=9))
         (txn,) = made(world, Update(scaled, subresource="scale"))
-        found = codec.decode("ReplicaSet", txn.writes[0].data).metadata.managed_fields
-        assert [(each.manager, each.subresource, bytes(each.fields_v1)) for each in found] == [
+        managed_fields = codec.decode("ReplicaSet", txn.writes[0].data).metadata.managed_fields
+        assert [(each.manager, each.subresource, bytes(each.fields_v1)) for each in managed_fields] == [
             ("kube-controller-manager", "scale", b'{"f:spec":{"f:replicas":{}}}') for _ in managers
         ]
 

@@ -58,8 +58,8 @@ def test_all_quotas_that_are_spent_are_named() -> None:
     world = World()
     for name in ("a", "b"):
         world.put(with_metadata(quota("pods", most="0"), name=name))
-    told = QuotaCharges(world.view).charge(None, pod())
-    assert told.startswith("[exceeded quota: a,") and ", exceeded quota: b," in told
+    refusal = QuotaCharges(world.view).charge(None, pod())
+    assert refusal.startswith("[exceeded quota: a,") and ", exceeded quota: b," in refusal
 
 
 def test_only_what_grows_is_charged() -> None:
@@ -120,5 +120,5 @@ def test_use_never_exceeds_a_quota_however_old_what_masters_know(turns: list[tup
             creates = tuple(Create(with_metadata(new, name=name)) for name in names)
             _write(world, known, Key("ReplicaSet", "default", "web"), Plan(creates))
         revisions.append(world.state.revision)
-        found = world.get(ResourceQuota, "quota")
-        assert all(amount <= 3 * 10**9 for amount in total_usage(world.view, found).values())
+        resource_quota = world.get(ResourceQuota, "quota")
+        assert all(amount <= 3 * 10**9 for amount in total_usage(world.view, resource_quota).values())

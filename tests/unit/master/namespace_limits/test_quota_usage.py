@@ -25,11 +25,11 @@ def pod(requests: dict[str, str] | None = None, limits: dict[str, str] | None = 
 
 
 def quota(*names: str, most: str = "9", **spec: Any) -> ResourceQuota:
-    found = codec.from_builtins("ResourceQuota", {"spec": {"hard": dict.fromkeys(names, most), **spec}})
-    return with_metadata(found, name="quota", namespace="default")  # type: ignore[no-any-return]
+    resource_quota = codec.from_builtins("ResourceQuota", {"spec": {"hard": dict.fromkeys(names, most), **spec}})
+    return with_metadata(resource_quota, name="quota", namespace="default")  # type: ignore[no-any-return]
 
 
-def told(obj: Any, *names: str, **spec: Any) -> dict[str, str]:
+def formatted_usage(obj: Any, *names: str, **spec: Any) -> dict[str, str]:
     amounts = usage_of(World().view, quota(*names, **spec), obj)
     return {name: quantity.format_nanos(name, amount) for name, amount in amounts.items()}
 
@@ -67,7 +67,7 @@ GOLD = "gold.storageclass.storage.k8s.io"
     ],
 )
 def test_what_an_object_takes(obj: Any, expected: dict[str, str]) -> None:
-    assert told(obj, *expected, "count/jobs.batch", "configmaps") == expected
+    assert formatted_usage(obj, *expected, "count/jobs.batch", "configmaps") == expected
 
 
 def selector(operator: str, *values: str) -> dict[str, Any]:
@@ -97,8 +97,8 @@ def selector(operator: str, *values: str) -> dict[str, Any]:
 def test_a_quota_with_scopes_counts_only_the_pods_that_it_means(
     spec: dict[str, Any], matching: Any, other: Any
 ) -> None:
-    assert told(matching, "pods", **spec) == {"pods": "1"}
-    assert told(other, "pods", **spec) == {}
+    assert formatted_usage(matching, "pods", **spec) == {"pods": "1"}
+    assert formatted_usage(other, "pods", **spec) == {}
 
 
 def test_a_pod_that_should_have_gone_does_not_keep_its_successor_from_coming() -> None:

@@ -100,9 +100,9 @@ class FakeChanges:
     async def __anext__(self) -> list[Change]:
         while self._store.revision == self._revision:
             await self._store._news.wait()
-        found = list(self._store.state.since(self._revision))
-        self._revision = found[-1].revision
-        return found
+        changes = list(self._store.state.since(self._revision))
+        self._revision = changes[-1].revision
+        return changes
 
 
 def key_of(obj: Any) -> Key:
@@ -135,10 +135,10 @@ class FakeHost:
 
     async def dial(self, address: str) -> tuple[trio.abc.Stream, RpcPeer]:
         await trio.lowlevel.checkpoint()
-        found = self._network.handlers.get(address)
-        if found is None or (self._peer.name, address) in self._network.cut:
+        listener = self._network.handlers.get(address)
+        if listener is None or (self._peer.name, address) in self._network.cut:
             raise Unavailable(f"nobody listens at {address}")
-        handler, nursery = found
+        handler, nursery = listener
         here, there = trio.testing.memory_stream_pair()
         self._network.open.append((self._peer.name, address, here))
         nursery.start_soon(handler, there, self._peer)

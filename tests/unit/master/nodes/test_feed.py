@@ -55,15 +55,15 @@ class Worker:
             self.objects.pop((kind, namespace, name), None)
 
     def names(self, kind: str) -> list[str]:
-        return sorted(name for found, _, name in self.objects if found == kind)
+        return sorted(name for object_kind, _, name in self.objects if object_kind == kind)
 
 
 def _decoded(objects: list[dict[str, Any]]) -> Seen:
-    found: Seen = {}
+    decoded: Seen = {}
     for each in objects:
         body = json.loads(each["data"])
-        found[(each["kind"], body["metadata"].get("namespace", ""), body["metadata"]["name"])] = body
-    return found
+        decoded[(each["kind"], body["metadata"].get("namespace", ""), body["metadata"]["name"])] = body
+    return decoded
 
 
 def meta(name: str, namespace: str = "default") -> ObjectMeta:
@@ -115,8 +115,8 @@ def test_references_are_found_wherever_a_pod_can_name_them() -> None:
         ),
         image_pull_secrets=(LocalObjectReference(name="registry"),),
     )
-    found = referenced_objects(Pod(metadata=meta("p"), spec=spec))
-    assert sorted((kind, name) for kind, _, name in found) == [
+    references = referenced_objects(Pod(metadata=meta("p"), spec=spec))
+    assert sorted((kind, name) for kind, _, name in references) == [
         ("ConfigMap", "env"),
         ("ConfigMap", "init"),
         ("ConfigMap", "mounted"),
@@ -202,11 +202,11 @@ async def test_a_node_is_not_told_what_it_reported_itself(autojump_clock: trio.a
         async with trio.open_nursery() as nursery:
             nursery.start_soon(listen, made, worker)
             await trio.sleep(1)
-            told = len(worker.messages)
+            message_count = len(worker.messages)
             for ip in ("10.244.1.7", "10.244.1.8"):
                 await connection.call("node.status", {"pods": [status("mine", phase="Running", pod_ip=ip)]})
             await trio.sleep(1)
-            assert len(worker.messages) == told
+            assert len(worker.messages) == message_count
             nursery.cancel_scope.cancel()
 
 
@@ -231,10 +231,10 @@ async def test_changes_of_a_node_that_others_may_not_see_wake_nobody(autojump_cl
         worker = Worker()
         nursery.start_soon(listen, made, worker)
         await trio.sleep(1)
-        told = len(worker.messages)
+        message_count = len(worker.messages)
         made.store.put(node("w2", disk="ssd"))
         await trio.sleep(1)
-        assert len(worker.messages) == told
+        assert len(worker.messages) == message_count
         made.store.put(node("w2", ready="False"))
         await trio.sleep(1)
         assert worker.objects[("Node", "", "w2")]["status"]["conditions"] == [{"type": "Ready", "status": "False"}]
@@ -339,7 +339,7 @@ steps = st.lists(st.tuples(st.sampled_from(["put", "put", "delete", "tell"]), ob
 @given(steps)
 def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) -> None:
     store = FakeStore()
-    assigned, worker, told = NodeAssignments("w1"), Worker(), 0
+    assigned, worker, sent_revision = NodeAssignments("w1"), Worker(), 0
     for message in assigned.full_state(store.view()):
         worker.take(message)
     for verb, obj in [*script, ("tell", None)]:
@@ -349,11 +349,11 @@ def test_changes_always_add_up_to_the_full_set(script: list[tuple[str, Any]]) ->
             store.delete(obj)
         elif verb == "tell":
             dirty = []
-            for change in store.state.since(told):
+            for change in store.state.since(sent_revision):
                 everybody, nodes = affected_nodes(change)
                 if everybody or "w1" in nodes or assigned.is_needed(change.key):
                     dirty.append(change.key)
-            told = store.revision
+            sent_revision = store.revision
             for message in assigned.changes(store.view(), dirty):
                 worker.take(message)
     fresh = Worker()

@@ -91,9 +91,9 @@ async def test_each_node_speaks_for_itself_and_all_at_once(autojump_clock: trio.
 
             for i in range(8):
                 nursery.start_soon(say, f"w{i}")
-        told = made.store.view().get(LoadedImage, "", "image-1")
-        assert told is not None
-        assert [(on.node, on.bytes_received) for on in told.status.nodes] == [(f"w{i}", 7) for i in range(8)]
+        loaded_image = made.store.view().get(LoadedImage, "", "image-1")
+        assert loaded_image is not None
+        assert [(on.node, on.bytes_received) for on in loaded_image.status.nodes] == [(f"w{i}", 7) for i in range(8)]
         async with made.worker("w1", "m1") as connection:
             with pytest.raises(Forbidden):
                 await connection.call("image.loaded", {"image": "image-1", "on": {"node": "w2", "state": "Failed"}})
@@ -115,10 +115,12 @@ def test_every_node_is_told_the_credentials_that_the_settings_name_and_of_their_
     secret = Secret(metadata=ObjectMeta(name="mirror", namespace="kube-system"), data={"username": b"x"})
     other = Secret(metadata=ObjectMeta(name="other", namespace="kube-system"), data={"username": b"x"})
     registry = RegistrySettings(prefix="r.lab", credentials=LocalObjectReference(name="mirror"))
-    found = ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=ClusterSettingsSpec(registries=(registry,)))
-    store.put(secret, other, found)
+    cluster_settings = ClusterSettings(
+        metadata=ObjectMeta(name="cluster"), spec=ClusterSettingsSpec(registries=(registry,))
+    )
+    store.put(secret, other, cluster_settings)
     (message,) = assigned.full_state(store.view())
     assert [item["kind"] for item in message["objects"]].count("Secret") == 1
-    store.delete(found)
+    store.delete(cluster_settings)
     (change,) = assigned.changes(store.view(), [Key("ClusterSettings", "", "cluster")])
     assert ["Secret", "kube-system", "mirror"] in change["gone"]

@@ -133,9 +133,9 @@ async def test_a_node_may_not_give_itself_labels_that_users_rely_on(autojump_clo
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         labels = {"node-restriction.kubernetes.io/secure": "yes", "topology.kubernetes.io/zone": "z1", "rack": "7"}
         await register(worker, sent_node("w1", **labels))
-        found = get(made, Node, "w1", "").metadata.labels
-        assert "node-restriction.kubernetes.io/secure" not in found
-        assert (found["topology.kubernetes.io/zone"], found["rack"]) == ("z1", "7")
+        stored_labels = get(made, Node, "w1", "").metadata.labels
+        assert "node-restriction.kubernetes.io/secure" not in stored_labels
+        assert (stored_labels["topology.kubernetes.io/zone"], stored_labels["rack"]) == ("z1", "7")
 
 
 async def test_a_node_may_not_register_under_another_name(autojump_clock: trio.abc.Clock) -> None:
@@ -214,8 +214,8 @@ async def test_conditions_of_other_writers_stay_as_they_wrote_them(autojump_cloc
         made.store.put(msgspec.structs.replace(there, status=PodStatus(phase="Pending", conditions=conditions)))
         said = [PodCondition(type=type_, status="False") for type_ in (gate, removed, "PodScheduled", "Ready")]
         await worker.call("node.status", {"pods": [status("a", phase="Running", conditions=tuple(said))]})
-        found = {each.type: each.status for each in get(made, Pod, "a").status.conditions}
-        assert found == {"PodScheduled": "True", gate: "True", "Ready": "False"}
+        by_type = {each.type: each.status for each in get(made, Pod, "a").status.conditions}
+        assert by_type == {"PodScheduled": "True", gate: "True", "Ready": "False"}
 
 
 async def test_the_same_status_again_writes_nothing(autojump_clock: trio.abc.Clock) -> None:

@@ -244,7 +244,7 @@ async def test_masters_that_come_go_and_move_are_linked_and_told_to_workers(auto
             made.nodes[name].set_members(now, voters=now)
         made.network.cut.discard(("m2", "m1:7443"))
         await trio.sleep(8)
-        told = await worker.call("node.heartbeat", {"boot_id": "b", "sequence": 1})
-        assert told["masters"] == ["m1:7443", "m2:8443"]
+        answer = await worker.call("node.heartbeat", {"boot_id": "b", "sequence": 1})
+        assert answer["masters"] == ["m1:7443", "m2:8443"]
         assert made.nodes["m1"].heartbeats.is_linked("m2", trio.current_time()), "m1 dials where m2 is now"
         assert not made.nodes["m1"].heartbeats.is_linked("m3", trio.current_time()), "m3 was removed"

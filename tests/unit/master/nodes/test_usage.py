@@ -25,9 +25,9 @@ async def test_every_master_knows_what_a_node_of_any_master_uses(asked: str, aut
         await trio.sleep(3)
         await w1.call("node.usage", use(1.0))
         await w2.call("node.usage", use(1.0, memory_bytes=7))
-        found = await made.nodes[asked].usage()
-        assert {node: each.memory_bytes for node, each in found.items()} == {"w1": 100, "w2": 7}
-        assert found["w1"].pods[0].containers[0].memory_bytes == 6
+        usage_by_node = await made.nodes[asked].usage()
+        assert {node: each.memory_bytes for node, each in usage_by_node.items()} == {"w1": 100, "w2": 7}
+        assert usage_by_node["w1"].pods[0].containers[0].memory_bytes == 6
 
 
 async def test_the_newest_word_of_a_node_that_changed_its_master_counts(autojump_clock: trio.abc.Clock) -> None:

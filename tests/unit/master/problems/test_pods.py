@@ -33,9 +33,9 @@ BEFORE = NOON - dt.timedelta(minutes=5)
 
 def placed(*containers: ContainerStatus, phase: str = "Pending", name: str = "web", **status: Any) -> Pod:
     ready = PodCondition(type="Ready", status="False", reason="ContainersNotReady", last_transition_time=BEFORE)
-    told = {"conditions": (ready,), **status}
+    status_fields = {"conditions": (ready,), **status}
     made = pod(name, on="w1", age=300)
-    return msgspec.structs.replace(made, status=PodStatus(phase=phase, container_statuses=containers, **told))
+    return msgspec.structs.replace(made, status=PodStatus(phase=phase, container_statuses=containers, **status_fields))
 
 
 def waiting(reason: str, message: str = "", **more: Any) -> ContainerStatus:
@@ -116,10 +116,10 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
     ],
 )
 def test_each_reason_has_its_words_and_a_next_step(ill: Pod, cause: str, remedy: str) -> None:
-    found = problem_of(ill, [noted("Unhealthy", "Readiness probe failed: 503", "web")], NOON)
-    assert found is not None
-    assert cause in found.cause and remedy in found.remedy
-    assert found.hurts == "pod default/web"
+    problem = problem_of(ill, [noted("Unhealthy", "Readiness probe failed: 503", "web")], NOON)
+    assert problem is not None
+    assert cause in problem.cause and remedy in problem.remedy
+    assert problem.hurts == "pod default/web"
 
 
 def test_what_runs_has_ended_well_or_is_just_starting_is_no_problem() -> None:
@@ -137,9 +137,11 @@ def test_what_runs_has_ended_well_or_is_just_starting_is_no_problem() -> None:
 
 def test_why_tells_what_a_placed_pod_does_and_never_that_it_would_fit() -> None:
     ill = placed(waiting("ImagePullBackOff", "manifest unknown"))
-    told = cluster.explain_pod(ill, problem_of(ill, (), NOON), "2 of 2 nodes would fit now", NOON)
-    assert told.startswith("Pod web does not run on node w1, for 5 m: container web: its image cannot be fetched")
-    assert "\nnext:  correct the image's name" in told and "would fit" not in told
+    explanation = cluster.explain_pod(ill, problem_of(ill, (), NOON), "2 of 2 nodes would fit now", NOON)
+    assert explanation.startswith(
+        "Pod web does not run on node w1, for 5 m: container web: its image cannot be fetched"
+    )
+    assert "\nnext:  correct the image's name" in explanation and "would fit" not in explanation
     pulling = placed(waiting("ContainerCreating", "Pulling image: 40 of 90 MB"))
     assert (
         cluster.explain_pod(pulling, None, "", NOON)
@@ -155,8 +157,8 @@ def test_status_tells_a_workload_once_and_not_what_passes_soon() -> None:
     for number in range(3):
         made = placed(waiting("ImagePullBackOff", "manifest unknown"), name=f"web-{number}")
         store.put(msgspec.structs.replace(made, metadata=msgspec.structs.replace(made.metadata, owner_references=own)))
-    (found,) = cluster_problems(store.view(), NOON)
-    assert (found.hurts, found.pods, found.lasting) == ("deployment default/web", 3, True)
-    assert found.text(NOON).startswith("deployment default/web (3 pods): container web: its image cannot be fetched")
+    (problem,) = cluster_problems(store.view(), NOON)
+    assert (problem.hurts, problem.pods, problem.lasting) == ("deployment default/web", 3, True)
+    assert problem.text(NOON).startswith("deployment default/web (3 pods): container web: its image cannot be fetched")
     assert cluster_problems(store.view(), BEFORE + dt.timedelta(seconds=5)) == []
-    assert len(problem_lines([found] * (PROBLEMS_SHOWN + 5), NOON)) == PROBLEMS_SHOWN + 1
+    assert len(problem_lines([problem] * (PROBLEMS_SHOWN + 5), NOON)) == PROBLEMS_SHOWN + 1

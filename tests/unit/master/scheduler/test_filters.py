@@ -24,14 +24,14 @@ def failed(wanting: Pod, on: Node, *there: Pod) -> list[FilterResult]:
     cells: list[FilterResult] = []
     for static in STATIC_FILTERS:
         if static.relevant(family.requirements):
-            found = static.inspect(family.requirements, target)
-            assert static.passes(family.requirements, target) == all(cell.ok for cell in found)
-            cells += found
+            inspected = static.inspect(family.requirements, target)
+            assert static.passes(family.requirements, target) == all(cell.ok for cell in inspected)
+            cells += inspected
     for dynamic in DYNAMIC_FILTERS:
         if dynamic.relevant(family):
-            found = dynamic.inspect(family, target, usage)
-            assert dynamic.passes(family, target, usage) == all(cell.ok for cell in found)
-            cells += found
+            inspected = dynamic.inspect(family, target, usage)
+            assert dynamic.passes(family, target, usage) == all(cell.ok for cell in inspected)
+            cells += inspected
     return [cell for cell in cells if not cell.ok]
 
 

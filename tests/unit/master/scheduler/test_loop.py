@@ -37,14 +37,14 @@ async def scheduler(*objects: Any) -> AsyncIterator[FakeStore]:
 
 
 def get(store: FakeStore, name: str) -> Pod:
-    found = store.view().get(Pod, "default", name)
-    assert found is not None
-    return found
+    pod = store.view().get(Pod, "default", name)
+    assert pod is not None
+    return pod
 
 
 def scheduled(store: FakeStore, name: str) -> PodCondition:
-    (found,) = (each for each in get(store, name).status.conditions if each.type == "PodScheduled")
-    return found
+    (condition,) = (each for each in get(store, name).status.conditions if each.type == "PodScheduled")
+    return condition
 
 
 def nodes_of(store: FakeStore) -> dict[str, str | None]:

@@ -29,7 +29,7 @@ def nominated(
     return schedule(waiting(made), made, protection=lambda: protection or EvictionAllowance()).nominations
 
 
-def told(nomination: Nomination) -> tuple[str, set[str]]:
+def node_and_victims(nomination: Nomination) -> tuple[str, set[str]]:
     return nomination.node_name, {victim.name for victim in nomination.victims}
 
 
@@ -58,15 +58,15 @@ def low(name: str, on: str, cpu: str = "1", priority: int = 0, age: int = 60) ->
     ],
 )
 def test_where_the_least_is_lost(nodes: list[Node], there: list[Pod], expected: tuple[str, set[str]] | None) -> None:
-    found = nominated(nodes, [HIGH, *there])
-    assert [told(each) for each in found] == ([expected] if expected is not None else [])
+    nominations = nominated(nodes, [HIGH, *there])
+    assert [node_and_victims(each) for each in nominations] == ([expected] if expected is not None else [])
 
 
 @pytest.mark.conformance("Scheduler, Preemption for critical pod")
 def test_a_critical_pod_pushes_away_what_is_more_important_than_any_other() -> None:
     critical = pod("critical", cpu="1", priority=2_000_000_000)  # that of system-cluster-critical
-    (found,) = nominated([A], [critical, low("x", "a", "2", priority=1_000_000_000)])
-    assert told(found) == ("a", {"x"})
+    (nomination,) = nominated([A], [critical, low("x", "a", "2", priority=1_000_000_000)])
+    assert node_and_victims(nomination) == ("a", {"x"})
 
 
 def test_who_never_preempts_waits() -> None:
@@ -76,17 +76,25 @@ def test_who_never_preempts_waits() -> None:
 def test_a_budget_is_broken_only_where_no_node_can_do_without() -> None:
     there = [low("x", "a", "2"), low("y", "b", "2", priority=5)]
     over = {("default", "x"): ("web",)}
-    (found,) = nominated([A, B], [HIGH, *there], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 0}))
-    assert told(found) == ("b", {"y"})
-    (found,) = nominated([A, B], [HIGH, *there], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 1}))
-    assert told(found) == ("a", {"x"})
-    (found,) = nominated([A], [HIGH, there[0]], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 0}))
-    assert told(found) == ("a", {"x"})
+    (nomination,) = nominated(
+        [A, B], [HIGH, *there], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 0})
+    )
+    assert node_and_victims(nomination) == ("b", {"y"})
+    (nomination,) = nominated(
+        [A, B], [HIGH, *there], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 1})
+    )
+    assert node_and_victims(nomination) == ("a", {"x"})
+    (nomination,) = nominated(
+        [A], [HIGH, there[0]], EvictionAllowance(budgets_of_pod=over, evictions_allowed={"web": 0})
+    )
+    assert node_and_victims(nomination) == ("a", {"x"})
 
 
 def test_two_pods_of_one_round_do_not_count_on_the_same_room() -> None:
-    found = nominated([A, B], [HIGH, pod("other", cpu="1500m", priority=10), low("x", "a", "2"), low("y", "b", "2")])
-    assert sorted(map(told, found)) == [("a", {"x"}), ("b", {"y"})]
+    nominations = nominated(
+        [A, B], [HIGH, pod("other", cpu="1500m", priority=10), low("x", "a", "2"), low("y", "b", "2")]
+    )
+    assert sorted(map(node_and_victims, nominations)) == [("a", {"x"}), ("b", {"y"})]
 
 
 CPUS = st.sampled_from(["250m", "500m", "1", "2"])
@@ -100,12 +108,12 @@ CPUS = st.sampled_from(["250m", "500m", "1", "2"])
 def test_only_less_important_pods_leave_and_none_for_nothing(wanted: str, there: list[tuple[str, str, int]]) -> None:
     high = pod("high", cpu=wanted, priority=10)
     others = [low(f"p{i}", on, cpu, priority) for i, (on, cpu, priority) in enumerate(there)]
-    for found in nominated([A, B], [high, *others]):
-        victims = {each.name for each in found.victims}
-        assert all(each.priority < 10 for each in found.victims)
-        here = [each for each in others if each.spec.node_name == found.node_name]
+    for nomination in nominated([A, B], [high, *others]):
+        victims = {each.name for each in nomination.victims}
+        assert all(each.priority < 10 for each in nomination.victims)
+        here = [each for each in others if each.spec.node_name == nomination.node_name]
 
-        def fits_without(gone: set[str], here: list[Pod] = here, name: str = found.node_name) -> bool:
+        def fits_without(gone: set[str], here: list[Pod] = here, name: str = nomination.node_name) -> bool:
             made = cluster([node(name, cpu="2")], [high, *(each for each in here if each.metadata.name not in gone)])
             return bool(schedule(waiting(made), made).placements)
 

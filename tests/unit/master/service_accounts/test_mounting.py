@@ -56,8 +56,8 @@ async def test_a_token_is_mounted_unless_the_pod_its_account_or_the_cluster_says
     assert [[next(iter(source)) for source in each] for each in sources] == (
         [["serviceAccountToken", "configMap", "downwardAPI"]] if mounted else []
     )
-    told = any("get no token" in warning for warning in answer.warnings)
-    assert told == (not mounted and of_pod is None and of_account is None)
+    warned = any("get no token" in warning for warning in answer.warnings)
+    assert warned == (not mounted and of_pod is None and of_account is None)
 
 
 async def test_a_replacement_of_a_pod_keeps_the_token_that_it_was_given(api: Api) -> None:
@@ -74,8 +74,8 @@ async def test_what_a_pod_has_at_that_place_already_stays(api: Api) -> None:
     container = {"name": "c", "image": "i", "volumeMounts": [{"name": "own", "mountPath": FOLDER}]}
     spec = (await api.made("POST", PODS, pod("p", containers=[container], volumes=[{"name": "own"}])))["spec"]
     assert [volume["name"] for volume in spec["volumes"]] == ["own"]
-    found = service_accounts.with_token(Pod(spec=PodSpec(automount_service_account_token=True)), api.store.view())
-    assert not found.spec.volumes  # no container that could read it
+    admitted = service_accounts.with_token(Pod(spec=PodSpec(automount_service_account_token=True)), api.store.view())
+    assert not admitted.spec.volumes  # no container that could read it
 
 
 async def test_a_node_gets_tokens_of_its_own_pods_alone(api: Api) -> None:

@@ -38,11 +38,11 @@ def bound_to(kind: str, name: str, uid: str | None = None) -> TokenRequestSpec:
 
 
 def test_a_token_speaks_for_its_account_and_names_the_pod_it_is_bound_to():
-    found = service_accounts.verify_token(AUTHORITY, issued(bound_to("Pod", "web-1", "uid-pod")), view_of(*ALL), NOW)
-    assert found.identity.user == "system:serviceaccount:prod:web"
-    assert found.identity.groups == ("system:serviceaccounts", "system:serviceaccounts:prod")
-    assert found.identity.uid == "uid-web"
-    assert found.identity.extra == {
+    verified = service_accounts.verify_token(AUTHORITY, issued(bound_to("Pod", "web-1", "uid-pod")), view_of(*ALL), NOW)
+    assert verified.identity.user == "system:serviceaccount:prod:web"
+    assert verified.identity.groups == ("system:serviceaccounts", "system:serviceaccounts:prod")
+    assert verified.identity.uid == "uid-web"
+    assert verified.identity.extra == {
         "authentication.kubernetes.io/credential-id": ("JTI=id-1",),
         "authentication.kubernetes.io/pod-name": ("web-1",),
         "authentication.kubernetes.io/pod-uid": ("uid-pod",),
@@ -87,7 +87,7 @@ def test_a_token_of_a_person_still_speaks_for_him():
 
 
 @pytest.mark.parametrize(
-    "spec, error, told",
+    "spec, error, message",
     [
         (TokenRequestSpec(expiration_seconds=599), Invalid, "less than 10 minutes"),
         (TokenRequestSpec(expiration_seconds=2**32 + 1), Invalid, "larger than"),
@@ -97,8 +97,8 @@ def test_a_token_of_a_person_still_speaks_for_him():
         (bound_to("Service", "web"), Invalid, "use Pod, Secret or Node"),
     ],
 )
-def test_what_no_token_is_given_for(spec, error, told):
-    with pytest.raises(error, match=told):
+def test_what_no_token_is_given_for(spec, error, message):
+    with pytest.raises(error, match=message):
         issued(spec)
 
 

@@ -34,9 +34,9 @@ def bind(made: World) -> None:
 
 
 def bound_to(made: World, name: str = "data") -> str:
-    found = made.get(PersistentVolumeClaim, name)
-    assert (found.status.phase == "Bound") == bool(found.spec.volume_name)
-    return str(found.spec.volume_name or "")
+    stored_claim = made.get(PersistentVolumeClaim, name)
+    assert (stored_claim.status.phase == "Bound") == bool(stored_claim.spec.volume_name)
+    return str(stored_claim.spec.volume_name or "")
 
 
 def notes(plan: Plan) -> set[str]:
@@ -50,11 +50,11 @@ def selected(node_name: str, made: PersistentVolumeClaim) -> PersistentVolumeCla
 def test_every_cluster_has_the_class_local_as_the_default_one_and_makes_it_once() -> None:
     made = world()
     made.settle(LocalStorageClass.decide, Key("StorageClass", "", "local"))
-    found = made.view.get(StorageClass, "", "local")
-    assert found is not None and found.provisioner == "orchestr8.io/local"
-    assert found.volume_binding_mode == "WaitForFirstConsumer"
-    assert found.metadata.annotations == {storage.DEFAULT_CLASS: "true"}
-    kept = with_metadata(found, annotations={})
+    storage_class = made.view.get(StorageClass, "", "local")
+    assert storage_class is not None and storage_class.provisioner == "orchestr8.io/local"
+    assert storage_class.volume_binding_mode == "WaitForFirstConsumer"
+    assert storage_class.metadata.annotations == {storage.DEFAULT_CLASS: "true"}
+    kept = with_metadata(storage_class, annotations={})
     made.put(kept)
     made.settle(LocalStorageClass.decide, Key("StorageClass", "", "local"))
     assert made.view.get(StorageClass, "", "local").metadata.annotations == {}
@@ -71,10 +71,10 @@ def test_a_claim_takes_the_smallest_volume_that_satisfies_it() -> None:
     )
     bind(made)
     assert bound_to(made) == "fitting"
-    found = made.get(PersistentVolumeClaim, "data")
-    assert found.status.capacity == {"storage": "2Gi"} and found.status.access_modes == ("ReadWriteOnce",)
+    stored_claim = made.get(PersistentVolumeClaim, "data")
+    assert stored_claim.status.capacity == {"storage": "2Gi"} and stored_claim.status.access_modes == ("ReadWriteOnce",)
     taken = made.view.get(PersistentVolume, "", "fitting")
-    assert taken.status.phase == "Bound" and taken.spec.claim_ref.uid == found.metadata.uid
+    assert taken.status.phase == "Bound" and taken.spec.claim_ref.uid == stored_claim.metadata.uid
 
 
 def test_no_volume_is_given_to_two_claims() -> None:
@@ -115,12 +115,15 @@ def test_once_the_node_is_chosen_a_folder_there_is_made_and_pinned_to_it() -> No
     made = world(local_class(), node("w1"), node("w2"), selected("w2", claim(size="3Gi")))
     bind(made)
     name = bound_to(made)
-    found = made.view.get(PersistentVolume, "", name)
+    stored_volume = made.view.get(PersistentVolume, "", name)
     assert name == f"pvc-{made.get(PersistentVolumeClaim, 'data').metadata.uid}"
-    assert storage.node_of(found) == "w2" and storage.is_ours(found)
-    assert found.spec.local.path == f"/var/lib/o8/volumes/{name}/data"
-    assert found.spec.capacity == {"storage": "3Gi"} and found.spec.persistent_volume_reclaim_policy == "Delete"
-    assert set(found.metadata.finalizers) == {storage.NODE_FINALIZER, storage.PROTECTION}
+    assert storage.node_of(stored_volume) == "w2" and storage.is_ours(stored_volume)
+    assert stored_volume.spec.local.path == f"/var/lib/o8/volumes/{name}/data"
+    assert (
+        stored_volume.spec.capacity == {"storage": "3Gi"}
+        and stored_volume.spec.persistent_volume_reclaim_policy == "Delete"
+    )
+    assert set(stored_volume.metadata.finalizers) == {storage.NODE_FINALIZER, storage.PROTECTION}
 
 
 def test_a_pod_that_names_its_node_chooses_as_well() -> None:
@@ -172,8 +175,8 @@ def test_a_bound_claim_that_asks_for_more_gets_it_while_the_disk_has_it() -> Non
 
 
 def _ask(made: World, size: str) -> None:
-    found = made.get(PersistentVolumeClaim, "data")
-    made.change(found, spec={"resources": VolumeResourceRequirements(requests={"storage": size})})
+    stored_claim = made.get(PersistentVolumeClaim, "data")
+    made.change(stored_claim, spec={"resources": VolumeResourceRequirements(requests={"storage": size})})
 
 
 @pytest.mark.parametrize(

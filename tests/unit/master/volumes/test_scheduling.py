@@ -41,15 +41,15 @@ async def look(store: FakeStore, *changes: Any) -> None:
 
 
 def on(store: FakeStore, name: str = "web") -> str:
-    found = store.view().get(Pod, "default", name)
-    assert found is not None
-    return found.spec.node_name or ""
+    pod = store.view().get(Pod, "default", name)
+    assert pod is not None
+    return pod.spec.node_name or ""
 
 
 def why(store: FakeStore, name: str = "web") -> str:
-    found = store.view().get(Pod, "default", name)
-    assert found is not None
-    return next(each.message or "" for each in found.status.conditions if each.type == "PodScheduled")
+    pod = store.view().get(Pod, "default", name)
+    assert pod is not None
+    return next(each.message or "" for each in pod.status.conditions if each.type == "PodScheduled")
 
 
 def bound(made: PersistentVolumeClaim, to: PersistentVolume) -> tuple[Any, Any]:
@@ -79,8 +79,8 @@ async def test_a_pod_whose_data_are_on_a_lost_node_waits_and_says_so(autojump_cl
 
 async def test_the_first_pod_of_a_claim_chooses_its_node_in_one_transaction(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, local_class(), claim(), pod("web", "data"))
-    found = store.view().get(PersistentVolumeClaim, "default", "data")
-    assert found is not None and found.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
+    stored_claim = store.view().get(PersistentVolumeClaim, "default", "data")
+    assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
 
 
 async def test_an_existing_volume_that_fits_is_taken_there(autojump_clock: trio.abc.Clock) -> None:

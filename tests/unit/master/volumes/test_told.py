@@ -22,7 +22,7 @@ def world(*objects: Any) -> World:
     return made
 
 
-def told(messages: list[dict[str, Any]]) -> set[str]:
+def kinds_in(messages: list[dict[str, Any]]) -> set[str]:
     return {each["kind"] for message in messages for each in (*message.get("objects", ()), *message.get("put", ()))}
 
 
@@ -48,10 +48,10 @@ def test_a_node_is_told_the_claims_of_its_pods_with_their_volumes_and_no_others(
 def test_a_volume_is_told_as_soon_as_the_claim_is_bound_to_it_and_forgotten_with_the_pod() -> None:
     made = world(node("w1"), volume("mine"), claim("mine"), pod("here", "mine", on="w1"))
     assigned = NodeAssignments("w1")
-    assert "PersistentVolume" not in told(assigned.full_state(made.view))
+    assert "PersistentVolume" not in kinds_in(assigned.full_state(made.view))
     made.put(claim("mine", volume="mine"))
     key = Key("PersistentVolumeClaim", "default", "mine")
-    assert told(assigned.changes(made.view, [key])) == {"PersistentVolumeClaim", "PersistentVolume"}
+    assert kinds_in(assigned.changes(made.view, [key])) == {"PersistentVolumeClaim", "PersistentVolume"}
     made.remove(made.get(Pod, "here"))
     (message,) = assigned.changes(made.view, [Key("Pod", "default", "here")])
     assert {each[0] for each in message["gone"]} == {"Pod", "PersistentVolumeClaim", "PersistentVolume"}

@@ -34,7 +34,7 @@ def world(*objects: Any) -> World:
     return made
 
 
-def found(made: World) -> listing.BoundClaim:
+def bound_claim(made: World) -> listing.BoundClaim:
     return listing.find(made.view, "default", "data")
 
 
@@ -44,12 +44,12 @@ def write(made: World, step: TransactionStep | None) -> None:
 
 
 def busy(made: World) -> str:
-    return found(made).volume.metadata.annotations.get(storage.BUSY, "")
+    return bound_claim(made).volume.metadata.annotations.get(storage.BUSY, "")
 
 
 def test_a_volume_is_held_by_one_at_a_time_and_let_go_by_none_but_him() -> None:
     made = world()
-    bound = found(made)
+    bound = bound_claim(made)
     write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON))
     assert busy(made) == "2026-01-01T12:00:30+00:00 move-1"
     write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON + dt.timedelta(seconds=10)))
@@ -63,11 +63,11 @@ def test_a_volume_is_held_by_one_at_a_time_and_let_go_by_none_but_him() -> None:
 
 def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
     made = world()
-    bound, to = found(made), made.view.get(Node, "", "w2")
+    bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
     write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON))
     write(made, listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to))
-    now = found(made)
+    now = bound_claim(made)
     assert now.node.metadata.name == "w2" and busy(made) == ""
     assert now.volume.metadata.annotations[storage.LEFT_ON] == "w1" and storage.MADE in now.volume.metadata.annotations
     assert now.claim.metadata.annotations[storage.SELECTED_NODE] == "w2"
@@ -76,7 +76,7 @@ def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
 
 def test_a_move_whose_hold_has_ended_changes_nothing() -> None:
     made = world()
-    bound, to = found(made), made.view.get(Node, "", "w2")
+    bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
     with pytest.raises(Conflict, match="not held until the end"):
         listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to)
@@ -85,14 +85,14 @@ def test_a_move_whose_hold_has_ended_changes_nothing() -> None:
 def test_what_is_in_use_is_not_touched() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), pod("done", "data", on="w1", phase="Succeeded"))
     with pytest.raises(Conflict, match="in use by user: stop that first"):
-        listing.check_unused(made.view, found(made))
+        listing.check_unused(made.view, bound_claim(made))
     made.put(pod("user", "data", on="w1", phase="Failed"))
-    listing.check_unused(made.view, found(made))
+    listing.check_unused(made.view, bound_claim(made))
 
 
 def test_a_target_must_be_another_ready_node_with_room() -> None:
     made = world()
-    bound = found(made)
+    bound = bound_claim(made)
     assert listing.check_target(made.view, bound, "w2").metadata.name == "w2"
     with pytest.raises(BadRequest, match="are on node w1 already"):
         listing.check_target(made.view, bound, "w1")
@@ -125,12 +125,12 @@ def test_only_claims_whose_data_are_ours_can_be_asked_for() -> None:
         listing.find(made.view, "default", "theirs")
     made.remove(made.view.get(Node, "", "w1"))
     with pytest.raises(BadRequest, match="no longer in the cluster"):
-        found(made)
+        bound_claim(made)
 
 
 def test_the_list_says_where_and_how_much_and_what_does_not_belong() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), volume("theirs"))
-    name = found(made).volume.metadata.name
+    name = bound_claim(made).volume.metadata.name
     used: dict[str, Any] = {"w1": {name: 4096, "old": 7}, "w2": "no answer"}
     listed = {entry.volume: entry for entry in listing.volume_rows(made.view, used)}
     assert (listed[name].node, listed[name].used_bytes, listed[name].pods) == ("w1", 4096, ("user",))

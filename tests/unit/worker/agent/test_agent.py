@@ -590,9 +590,13 @@ async def test_an_ephemeral_container_is_started_beside_the_others_and_never_aga
         await w.cluster.until(ended)
         await trio.sleep(700)
         status = w.cluster.statuses["uid-web"]
-        (told,) = status.ephemeral_container_statuses
-        assert told.state is not None and told.state.terminated is not None
-        assert (told.state.terminated.exit_code, told.restart_count, told.ready) == (7, 0, False)
+        (container_status,) = status.ephemeral_container_statuses
+        assert container_status.state is not None and container_status.state.terminated is not None
+        assert (
+            container_status.state.terminated.exit_code,
+            container_status.restart_count,
+            container_status.ready,
+        ) == (7, 0, False)
         assert status.phase == "Running" and w.cluster.ready("uid-web")
 
 
@@ -603,19 +607,19 @@ async def read_logs(connection: object, **params: object) -> bytes:
 
 async def test_rules_that_somebody_flushed_are_asked_for_again(autojump_clock: MockClock) -> None:
     async with world() as w:
-        told: list[float] = []
+        times: list[float] = []
         sync = w.network.sync_services
 
         async def noted(ports: tuple[ProxyPort, ...]) -> None:
-            told.append(trio.current_time())
+            times.append(trio.current_time())
             await sync(ports)
 
         w.network.sync_services = noted  # type: ignore[method-assign]
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        before = len(told)
+        before = len(times)
         await trio.sleep(3 * MEND_SECONDS)
-        assert len(told) >= before + 2
+        assert len(times) >= before + 2
 
 
 async def test_a_pod_gets_the_nodes_name_servers_as_they_are_when_it_starts(autojump_clock: MockClock) -> None:

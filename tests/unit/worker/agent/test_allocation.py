@@ -77,9 +77,9 @@ async def test_a_pod_whose_host_port_is_taken_fails_and_leaves_the_other_alone(a
         await w.cluster.until(lambda: w.cluster.ready("uid-first"))
         w.cluster.put(listening("second", 8080))
         await w.cluster.until(lambda: w.cluster.phase("uid-second") == "Failed")
-        told = w.cluster.statuses["uid-second"]
+        status = w.cluster.statuses["uid-second"]
         why = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports"
-        assert (told.reason, told.message) == ("NodePorts", f"Pod was rejected: {why}")
+        assert (status.reason, status.message) == ("NodePorts", f"Pod was rejected: {why}")
         assert not await w.containers("uid-second") and w.cluster.ready("uid-first")
 
 
@@ -90,10 +90,10 @@ async def test_who_runs_already_stays_and_what_has_ended_leaves_room(autojump_cl
         await w.cluster.until(lambda: w.cluster.ready("uid-first"))
         w.cluster.put(asking("second", cpu="3"))
         await w.cluster.until(lambda: w.cluster.phase("uid-second") == "Failed")
-        told = w.cluster.statuses["uid-second"]
+        status = w.cluster.statuses["uid-second"]
         amounts = "cpu, requested: 3000, used: 2000, capacity: "
-        assert told.reason == "OutOfcpu"
-        assert (told.message or "").startswith(f"Pod was rejected: Node didn't have enough resource: {amounts}")
+        assert status.reason == "OutOfcpu"
+        assert (status.message or "").startswith(f"Pod was rejected: Node didn't have enough resource: {amounts}")
         assert not await w.containers("uid-second") and w.cluster.ready("uid-first")
         await w.kill_agent()
         await w.start_agent()  # who runs already stays, whatever the sum

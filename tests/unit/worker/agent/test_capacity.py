@@ -36,8 +36,8 @@ async def test_the_reserve_grows_with_the_host(cpus: int, memory_bytes: int, mil
 
 
 async def test_capacity_counts_cpu_memory_storage_pods_and_huge_pages() -> None:
-    found = capacity(await facts(huge_pages={"2Mi": 64 * MIB, "1Gi": 0}), SETTINGS)
-    assert found == {
+    resources = capacity(await facts(huge_pages={"2Mi": 64 * MIB, "1Gi": 0}), SETTINGS)
+    assert resources == {
         "cpu": "4",
         "memory": "8Gi",
         "ephemeral-storage": "100Gi",
@@ -52,20 +52,20 @@ async def test_allocatable_leaves_the_reserve_the_thresholds_and_huge_pages() ->
         system_reserved={"cpu": "500m", "memory": "1Gi", "ephemeral-storage": "10Gi"},
         eviction_hard={"memory.available": "512Mi", "nodefs.available": "20%"},
     )
-    found = allocatable(await facts(huge_pages={"2Mi": 512 * MIB}), SETTINGS, settings)
-    assert quantity.cpu_millis(found["cpu"]) == 3500
-    assert quantity.memory_bytes(found["memory"]) == 6 * GIB
-    assert quantity.memory_bytes(found["ephemeral-storage"]) == 70 * GIB
-    assert found["hugepages-2Mi"] == "512Mi" and found["pods"] == "110"
+    resources = allocatable(await facts(huge_pages={"2Mi": 512 * MIB}), SETTINGS, settings)
+    assert quantity.cpu_millis(resources["cpu"]) == 3500
+    assert quantity.memory_bytes(resources["memory"]) == 6 * GIB
+    assert quantity.memory_bytes(resources["ephemeral-storage"]) == 70 * GIB
+    assert resources["hugepages-2Mi"] == "512Mi" and resources["pods"] == "110"
 
 
 async def test_the_hosts_own_configuration_wins_over_the_clusters_settings() -> None:
     own = msgspec.structs.replace(SETTINGS, reserved_cpu_millis=0, reserved_memory_bytes=GIB)
     nodes = NodeSettings(system_reserved={"cpu": "2", "memory": "2Gi"}, **SMALL)  # type: ignore[arg-type]
-    found = allocatable(await facts(), own, nodes)
-    assert found["cpu"] == "4" and found["memory"] == "7Gi"
+    resources = allocatable(await facts(), own, nodes)
+    assert resources["cpu"] == "4" and resources["memory"] == "7Gi"
 
 
 async def test_a_reserve_beyond_the_host_leaves_nothing() -> None:
-    found = allocatable(await facts(), SETTINGS, NodeSettings(system_reserved={"cpu": "99", "memory": "99Gi"}))
-    assert (found["cpu"], found["memory"]) == ("0", "0")
+    resources = allocatable(await facts(), SETTINGS, NodeSettings(system_reserved={"cpu": "99", "memory": "99Gi"}))
+    assert (resources["cpu"], resources["memory"]) == ("0", "0")

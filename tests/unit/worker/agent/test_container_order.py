@@ -31,13 +31,13 @@ OBEDIENT = "trap 'exit 0' TERM; serve"
 
 
 def seen(*states: RuntimeContainer, started: tuple[str, ...] = ()) -> ObservedPod:
-    found = observed(*states)
+    observed_pod = observed(*states)
     probes = {item.name: ProbeState(container_id=item.id, started=item.name in started) for item in states}
-    return msgspec.structs.replace(found, probes=probes, images=frozenset(("first", "last", "init", "main")))
+    return msgspec.structs.replace(observed_pod, probes=probes, images=frozenset(("first", "last", "init", "main")))
 
 
-def created(wanted: Pod, found: ObservedPod) -> list[str]:
-    return [step.container for step in steps(wanted, found) if isinstance(step, CreateContainer)]
+def created(wanted: Pod, observed_pod: ObservedPod) -> list[str]:
+    return [step.container for step in steps(wanted, observed_pod) if isinstance(step, CreateContainer)]
 
 
 def test_a_sidecar_lets_the_next_init_container_go_when_it_has_started() -> None:
@@ -63,9 +63,9 @@ def test_main_containers_are_stopped_first_then_sidecars_in_reverse_order() -> N
     stopped = []
     left = [state("first"), state("last"), state("main")]
     while left:
-        found = decide(desired, seen(*left), {}, 100.0).steps
-        assert all(isinstance(step, StopContainer) for step in found)
-        stopped.append([step.container for step in found])
+        next_steps = decide(desired, seen(*left), {}, 100.0).steps
+        assert all(isinstance(step, StopContainer) for step in next_steps)
+        stopped.append([step.container for step in next_steps])
         left = [item for item in left if item.name not in stopped[-1]]
     assert stopped == [["main"], ["last"], ["first"]]
 
@@ -91,9 +91,9 @@ def test_a_pod_whose_main_containers_have_ended_stops_its_sidecars_and_then_has_
 
 def test_init_containers_run_again_in_a_sandbox_that_was_started_again() -> None:
     ended = (state("init", phase="exited", code=0), state("main", phase="exited", code=-1))
-    wanted, found = pod(init_containers=(container("init"),)), seen(*ended)
-    assert created(wanted, found) == ["main"]
-    restarted = msgspec.structs.replace(found, sandbox_since=101.0)
+    wanted, observed_pod = pod(init_containers=(container("init"),)), seen(*ended)
+    assert created(wanted, observed_pod) == ["main"]
+    restarted = msgspec.structs.replace(observed_pod, sandbox_since=101.0)
     assert steps(wanted, restarted) == [CreateContainer(container="init", attempt=1)]
 
 
@@ -129,8 +129,8 @@ async def test_a_sidecar_counts_for_readiness_and_ends_after_the_job(autojump_cl
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Running")
         assert not w.cluster.ready("uid-web")
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        (told,) = w.cluster.statuses["uid-web"].init_container_statuses
-        assert told.ready and told.started and told.state is not None and told.state.running is not None
+        (status,) = w.cluster.statuses["uid-web"].init_container_statuses
+        assert status.ready and status.started and status.state is not None and status.state.running is not None
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Succeeded")
         assert await w.running("uid-web") == []
 
@@ -185,6 +185,6 @@ async def test_a_container_leaves_a_message_in_its_file_or_else_its_log(
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         w.host.files[("uid-web", "message-main-0")] = {"message-main-0": VolumeFile(file, 0o666)}
         await w.cluster.until(lambda: w.cluster.phase("uid-web") in ("Failed", "Succeeded"))
-        (told,) = w.cluster.statuses["uid-web"].container_statuses
-        assert told.state is not None and told.state.terminated is not None
-        assert told.state.terminated.message == said
+        (status,) = w.cluster.statuses["uid-web"].container_statuses
+        assert status.state is not None and status.state.terminated is not None
+        assert status.state.terminated.message == said

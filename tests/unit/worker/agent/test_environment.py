@@ -108,12 +108,12 @@ SERVICES = (
 
 @pytest.mark.conformance("Pods, service environment variables")
 def test_services_of_the_namespace_become_variables_that_the_pods_own_may_use_and_replace() -> None:
-    found = env(
+    variables = env(
         EnvVar(name="URL", value="http://$(MY_DB_SERVICE_HOST)"),
         EnvVar(name="MY_DB_PORT", value="mine"),
         services=SERVICES,
     )
-    assert {name: value for name, value in found.items() if not name.startswith("KUBERNETES_")} == {
+    assert {name: value for name, value in variables.items() if not name.startswith("KUBERNETES_")} == {
         "URL": "http://fd00:96::5",
         "MY_DB_PORT": "mine",
         "MY_DB_SERVICE_HOST": "fd00:96::5",
@@ -132,9 +132,9 @@ def test_services_of_the_namespace_become_variables_that_the_pods_own_may_use_an
 
 
 def test_the_masters_are_told_of_even_to_pods_that_want_no_links() -> None:
-    found = env(services=SERVICES, links=False)
-    assert (found["KUBERNETES_SERVICE_HOST"], found["KUBERNETES_SERVICE_PORT_HTTPS"]) == ("10.96.0.1", "443")
-    assert all(name.startswith("KUBERNETES_") for name in found)
+    variables = env(services=SERVICES, links=False)
+    assert (variables["KUBERNETES_SERVICE_HOST"], variables["KUBERNETES_SERVICE_PORT_HTTPS"]) == ("10.96.0.1", "443")
+    assert all(name.startswith("KUBERNETES_") for name in variables)
 
 
 def test_whole_config_maps_and_secrets_come_with_a_prefix_and_single_variables_win() -> None:
@@ -147,13 +147,13 @@ def test_whole_config_maps_and_secrets_come_with_a_prefix_and_single_variables_w
 
 def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_nodes() -> None:
     resources = ResourceRequirements(limits={"memory": "64Mi"}, requests={"cpu": "250m"})
-    found = env(
+    variables = env(
         variable("MEM", resource_field_ref=ResourceFieldSelector(resource="limits.memory", divisor="1Mi")),
         variable("REQ", resource_field_ref=ResourceFieldSelector(resource="requests.cpu", divisor="1m")),
         variable("CPU", resource_field_ref=ResourceFieldSelector(resource="limits.cpu")),
         resources=resources,
     )
-    assert found == {"MEM": "64", "REQ": "250", "CPU": "4"}
+    assert variables == {"MEM": "64", "REQ": "250", "CPU": "4"}
 
 
 @pytest.mark.parametrize(
@@ -190,8 +190,8 @@ def test_expansion_without_variables_only_unescapes_dollars(text: str) -> None:
 
 
 def test_variables_see_only_those_defined_before() -> None:
-    found = env(EnvVar(name="B", value="$(A)"), EnvVar(name="A", value="1"), EnvVar(name="C", value="$(A)"))
-    assert found == {"B": "$(A)", "A": "1", "C": "1"}
+    variables = env(EnvVar(name="B", value="$(A)"), EnvVar(name="A", value="1"), EnvVar(name="C", value="$(A)"))
+    assert variables == {"B": "$(A)", "A": "1", "C": "1"}
 
 
 # -- specs ----------------------------------------------------------------------------------------------------
@@ -216,8 +216,8 @@ def spec(
 
 def test_processes_and_logs_are_bounded_as_the_settings_say() -> None:
     assert (spec(container()).pids_limit, spec(container()).log_file_bytes) == (4096, 10 * 1024 * 1024)
-    found = spec(container(), nodes=NodeSettings(pod_pids_limit=64, container_log_max_size="1Mi"))
-    assert (found.pids_limit, found.log_file_bytes) == (64, 1024 * 1024)
+    container_spec = spec(container(), nodes=NodeSettings(pod_pids_limit=64, container_log_max_size="1Mi"))
+    assert (container_spec.pids_limit, container_spec.log_file_bytes) == (64, 1024 * 1024)
 
 
 def test_a_pod_that_its_node_needs_is_killed_last() -> None:
@@ -227,9 +227,9 @@ def test_a_pod_that_its_node_needs_is_killed_last() -> None:
 
 def test_requests_become_weight_and_limits_become_ceilings() -> None:
     resources = ResourceRequirements(requests={"cpu": "500m", "memory": "4Gi"}, limits={"cpu": "1", "memory": "4Gi"})
-    found = spec(container(resources=resources))
-    assert found.limits == ResourceLimits(cpu_shares=512, cpu_millis=1000, memory_bytes=4 << 30)
-    assert found.oom_score_adj == 500
+    container_spec = spec(container(resources=resources))
+    assert container_spec.limits == ResourceLimits(cpu_shares=512, cpu_millis=1000, memory_bytes=4 << 30)
+    assert container_spec.oom_score_adj == 500
     assert spec(container()).oom_score_adj == 1000 and spec(container()).limits.cpu_shares == 2
 
 

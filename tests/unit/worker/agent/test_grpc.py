@@ -29,12 +29,12 @@ def data(status: int, *, padding: int = 0) -> bytes:
 
 def frames(sent: bytes) -> list[tuple[int, int, int, bytes]]:
     """(type, flags, stream, payload) of each."""
-    found = []
+    parsed = []
     while sent:
         size = int.from_bytes(sent[:3], "big")
-        found.append((sent[3], sent[4], int.from_bytes(sent[5:9], "big"), sent[9 : 9 + size]))
+        parsed.append((sent[3], sent[4], int.from_bytes(sent[5:9], "big"), sent[9 : 9 + size]))
         sent = sent[9 + size :]
-    return found
+    return parsed
 
 
 @pytest.mark.parametrize("service", ["", "my.Service", "s" * 300])
@@ -91,8 +91,8 @@ async def test_a_server_is_asked_and_its_settings_are_acknowledged(status: int, 
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve)
-        told = await grpc_health.check(client, "10.0.0.1:50051", "")
-    assert problem in told and bool(problem) == bool(told)
+        failure = await grpc_health.check(client, "10.0.0.1:50051", "")
+    assert problem in failure and bool(problem) == bool(failure)
     assert heard.startswith(b"PRI") and heard.endswith(SETTINGS_ACK)
 
 

@@ -53,8 +53,8 @@ async def test_many_pods_of_one_image_cost_one_pull_and_all_tell_its_size(autoju
             w.cluster.put(web(f"p{i}"))
         await w.cluster.until(lambda: all(w.cluster.ready(f"uid-p{i}") for i in range(5)))
         assert w.runtime.images.pulled == [(WEB, None)]
-        told = [text for reason, text in w.cluster.events if reason == "Pulled"]
-        assert len(told) == 5 and all("Image size: 1000000 bytes." in text for text in told)
+        messages = [text for reason, text in w.cluster.events if reason == "Pulled"]
+        assert len(messages) == 5 and all("Image size: 1000000 bytes." in text for text in messages)
 
 
 async def test_an_image_that_goes_while_it_is_looked_for_is_looked_for_again(autojump_clock: MockClock) -> None:

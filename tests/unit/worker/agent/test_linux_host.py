@@ -93,9 +93,9 @@ async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[i
         nursery.start_soon(trio.serve_listeners, converse, listeners)
         port = listeners[0].socket.getsockname()[1]
         request = HttpRequest(**{"scheme": "http", "host": "127.0.0.1", "port": port, "path": "/", **fields})  # type: ignore[arg-type]
-        found = await host.http_get(request)
+        response = await host.http_get(request)
         nursery.cancel_scope.cancel()
-    return found, heard
+    return response, heard
 
 
 async def test_a_probe_of_a_server_that_changes_the_protocol_ends(host: LinuxHost) -> None:
@@ -105,8 +105,8 @@ async def test_a_probe_of_a_server_that_changes_the_protocol_ends(host: LinuxHos
 
 
 async def test_a_probe_may_ask_for_words_of_any_language(host: LinuxHost) -> None:
-    found, heard = await ask(host, SERVED, path="/größe x?a=%20b", headers=(("X-Wort", "schön"),))
-    assert found == (200, "ok")
+    response, heard = await ask(host, SERVED, path="/größe x?a=%20b", headers=(("X-Wort", "schön"),))
+    assert response == (200, "ok")
     assert heard.startswith(b"GET /gr%C3%B6%C3%9Fe%20x?a=%20b HTTP/1.1\r\n") and "schön".encode() in heard
 
 

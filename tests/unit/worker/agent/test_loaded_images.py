@@ -109,9 +109,9 @@ async def test_masters_that_show_an_older_status_are_told_the_same_bytes_again(a
         w.cluster.put(loaded())
         await w.start_agent()
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
-        told = len(nodes.told)
+        report_count = len(nodes.told)
         w.cluster.put(loaded())  # as another node's report shows it that was written before ours
-        await w.cluster.until(lambda: len(nodes.told) > told)
+        await w.cluster.until(lambda: len(nodes.told) > report_count)
         assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
 
 

@@ -9,8 +9,8 @@ import pytest
 from orchestr8.worker.agent.masters.link import MasterAddresses, load_addresses
 
 
-def book(*configured: str, told: tuple[str, ...] = (), seed: int = 1) -> MasterAddresses:
-    return MasterAddresses(configured, told, random.Random(seed))
+def book(*configured: str, learned: tuple[str, ...] = (), seed: int = 1) -> MasterAddresses:
+    return MasterAddresses(configured, learned, random.Random(seed))
 
 
 def tried(book: MasterAddresses) -> set[str]:
@@ -23,7 +23,7 @@ def test_all_masters_may_move_one_after_another_while_the_worker_is_up_or_down(s
     for place in range(3):
         masters[place] = masters[place].replace(":1", ":2")
         assert known.update(masters)
-        restarted = book("a:1", "b:1", "c:1", told=load_addresses(known.dump()), seed=seed)
+        restarted = book("a:1", "b:1", "c:1", learned=load_addresses(known.dump()), seed=seed)
         assert tried(restarted) >= set(masters)
     assert tried(known) >= {"a:2", "b:2", "c:2"}
 

@@ -40,10 +40,14 @@ def test_a_host_inside_a_limit_measures_against_it(
     assert callable(groups)
     groups(tmp_path)
     monkeypatch.setattr(cgroups, "ROOT", tmp_path)
-    found = measure.measure(tmp_path, "")
-    assert (found.memory_bytes, found.memory_available_bytes, found.memory_used_bytes) == (64 * MIB, 34 * MIB, 30 * MIB)
-    assert (found.pids, found.pids_available) == (100, 40)
-    assert found.cpu_nanoseconds == 5_000_000_000
+    measurement = measure.measure(tmp_path, "")
+    assert (measurement.memory_bytes, measurement.memory_available_bytes, measurement.memory_used_bytes) == (
+        64 * MIB,
+        34 * MIB,
+        30 * MIB,
+    )
+    assert (measurement.pids, measurement.pids_available) == (100, 40)
+    assert measurement.cpu_nanoseconds == 5_000_000_000
     assert measure.memory_total() == 64 * MIB
 
 
@@ -51,7 +55,7 @@ def test_a_host_whose_groups_tell_nothing_is_measured_by_the_kernel_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cgroups, "ROOT", tmp_path)
-    found = measure.measure(tmp_path, str(tmp_path / "nowhere"))
-    assert found.memory_bytes == measure.memory_total() >= found.memory_available_bytes > 0
-    assert found.memory_used_bytes == found.memory_bytes - found.memory_available_bytes
-    assert found.cpu_nanoseconds > 0 and found.images.total_bytes == found.node.total_bytes
+    measurement = measure.measure(tmp_path, str(tmp_path / "nowhere"))
+    assert measurement.memory_bytes == measure.memory_total() >= measurement.memory_available_bytes > 0
+    assert measurement.memory_used_bytes == measurement.memory_bytes - measurement.memory_available_bytes
+    assert measurement.cpu_nanoseconds > 0 and measurement.images.total_bytes == measurement.node.total_bytes

@@ -147,12 +147,12 @@ async def test_a_node_tells_whether_the_host_of_another_one_answers(autojump_clo
             status = NodeStatus(addresses=(NodeAddress(type="InternalIP", address=f"10.0.0.{number}"),))
             w.cluster.put(Node(metadata=ObjectMeta(name=f"n{number}"), status=status))
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > 1)
-        told = {}
+        received = {}
         for name in ("n10", "n11", "10.0.0.10"):
             async with w.connection().stream("host.ping", {"node": name}) as stream:
                 if name.startswith("n"):
-                    told[name] = await stream.receive()
+                    received[name] = await stream.receive()
                     continue
                 with pytest.raises(NotFound, match="knows no address"):
                     await stream.receive()
-        assert told == {"n10": {"answers": True}, "n11": {"answers": False}}
+        assert received == {"n10": {"answers": True}, "n11": {"answers": False}}

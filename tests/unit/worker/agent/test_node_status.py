@@ -24,7 +24,7 @@ async def known() -> HostFacts:
     return await FakeHost().facts()
 
 
-def told(
+def status_of(
     facts: HostFacts,
     *pressures: str,
     problem: str = "",
@@ -50,7 +50,7 @@ def told(
 
 
 async def test_allocatable_is_capacity_less_what_is_reserved() -> None:
-    status = told(await known())
+    status = status_of(await known())
     assert status.capacity == {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi", "pods": "110"}
     assert status.allocatable["cpu"] == "3870m" and status.allocatable["pods"] == "110"
     assert [image.names for image in status.images] == [("big",), ("small",)]
@@ -59,7 +59,7 @@ async def test_allocatable_is_capacity_less_what_is_reserved() -> None:
 
 async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> None:
     facts = await known()
-    first = told(facts)
+    first = status_of(facts)
     assert {condition.type: condition.status for condition in first.conditions} == {
         "MemoryPressure": "False",
         "DiskPressure": "False",
@@ -68,27 +68,27 @@ async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> 
         "Ready": "True",
     }
     later = NOW + dt.timedelta(minutes=1)
-    assert told(facts, before=first, now=later) == first, "an idle node has nothing to say"
+    assert status_of(facts, before=first, now=later) == first, "an idle node has nothing to say"
     pressures = ("MemoryPressure", "DiskPressure", "PIDPressure")
-    second = {each.type: each for each in told(facts, *pressures, before=first, now=later).conditions}
+    second = {each.type: each for each in status_of(facts, *pressures, before=first, now=later).conditions}
     assert {second[name].status for name in pressures} == {"True"}
     assert second["MemoryPressure"].last_transition_time == later and second["Ready"].last_transition_time == NOW
 
 
 async def test_a_silent_runtime_makes_the_node_not_ready() -> None:
-    status = told(await known(), problem="podman does not answer")
+    status = status_of(await known(), problem="podman does not answer")
     ready = next(condition for condition in status.conditions if condition.type == "Ready")
     assert (ready.status, ready.message) == ("False", "podman does not answer")
 
 
 async def test_a_host_that_shuts_down_makes_the_node_not_ready() -> None:
-    ready = next(each for each in told(await known(), stopping=True).conditions if each.type == "Ready")
+    ready = next(each for each in status_of(await known(), stopping=True).conditions if each.type == "Ready")
     assert (ready.status, ready.reason, ready.message) == ("False", "NodeShutdown", "the host is shutting down")
 
 
 async def test_the_node_registers_with_labels_and_taints() -> None:
     settings = msgspec.structs.replace(SETTINGS, labels={"disk": "ssd"}, taints=("gpu=yes:NoSchedule", "new:NoExecute"))
-    node = node_object(settings, told(await known()), "/volumes")
+    node = node_object(settings, status_of(await known()), "/volumes")
     assert node.metadata.labels["kubernetes.io/arch"] == "amd64" and node.metadata.labels["disk"] == "ssd"
     assert [(taint.key, taint.value, taint.effect) for taint in node.spec.taints] == [
         ("gpu", "yes", "NoSchedule"),

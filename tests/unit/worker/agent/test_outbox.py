@@ -121,7 +121,7 @@ async def test_events_are_bounded_while_no_master_listens(autojump_clock: MockCl
     for index in range(EVENTS_KEPT + 50):
         outbox.event({"kind": "Pod"}, "Normal", "Started", str(index))
     await sending(outbox, master, 60)
-    told = [
+    messages = [
         event["message"] for _, method, params in master.calls if method == "node.events" for event in params["events"]
     ]
-    assert told == [str(index) for index in range(50, EVENTS_KEPT + 50)]
+    assert messages == [str(index) for index in range(50, EVENTS_KEPT + 50)]

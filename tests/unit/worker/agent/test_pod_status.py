@@ -28,26 +28,26 @@ def ready(seen: ObservedPod, *states: RuntimeContainer) -> ObservedPod:
     return msgspec.structs.replace(seen, probes=verdicts)
 
 
-def conditions(found: PodStatus) -> dict[str, str]:
-    return {condition.type: condition.status for condition in found.conditions}
+def conditions(reported: PodStatus) -> dict[str, str]:
+    return {condition.type: condition.status for condition in reported.conditions}
 
 
 def test_a_pod_whose_containers_are_ready_is_running_and_ready() -> None:
     main = state()
-    found = status(pod(), ready(observed(main), main))
-    assert found.phase == "Running" and set(conditions(found).values()) == {"True"}
-    only = found.container_statuses[0]
+    reported = status(pod(), ready(observed(main), main))
+    assert reported.phase == "Running" and set(conditions(reported).values()) == {"True"}
+    only = reported.container_statuses[0]
     assert (only.ready, only.started, only.restart_count, only.container_id) == (True, True, 0, "podman://main-0")
     assert only.state is not None and only.state.running is not None
-    assert (found.pod_ip, found.host_ip, found.qos_class) == ("10.0.0.1", "10.0.0.9", "BestEffort")
-    assert found.start_time == NOW.replace(microsecond=0)
+    assert (reported.pod_ip, reported.host_ip, reported.qos_class) == ("10.0.0.1", "10.0.0.9", "BestEffort")
+    assert reported.start_time == NOW.replace(microsecond=0)
 
 
 def test_a_pod_with_one_container_never_started_is_pending() -> None:
     wanted = pod(containers=(container("a"), container("b")))
-    found = status(wanted, observed(state("a"), state("b", phase="created")))
-    assert found.phase == "Pending" and conditions(found)["ContainersReady"] == "False"
-    not_ready = next(condition for condition in found.conditions if condition.type == "ContainersReady")
+    reported = status(wanted, observed(state("a"), state("b", phase="created")))
+    assert reported.phase == "Pending" and conditions(reported)["ContainersReady"] == "False"
+    not_ready = next(condition for condition in reported.conditions if condition.type == "ContainersReady")
     assert not_ready.message == "containers with unready status: [a b]"
 
 
@@ -85,15 +85,15 @@ def test_transition_times_move_only_when_the_status_turns() -> None:
 
 def test_a_crash_loop_shows_the_wait_and_the_last_end() -> None:
     seen = msgspec.structs.replace(observed(state(phase="exited", code=2)), backoff_seconds={"main": 20.0})
-    found = status(pod(), seen, seconds=105.0)
-    only = found.container_statuses[0]
+    reported = status(pod(), seen, seconds=105.0)
+    only = reported.container_statuses[0]
     assert only.state is not None and only.state.waiting is not None
     assert only.state.waiting.reason == "CrashLoopBackOff"
     assert (only.state.waiting.message or "").startswith(
         "back-off 20s restarting failed container=main pod=web_default"
     )
     assert only.last_state is not None and only.last_state.terminated is not None
-    assert only.last_state.terminated.exit_code == 2 and found.phase == "Running"
+    assert only.last_state.terminated.exit_code == 2 and reported.phase == "Running"
 
 
 def test_what_begins_to_be_held_back_is_told_once() -> None:
@@ -113,9 +113,9 @@ def test_what_begins_to_be_held_back_is_told_once() -> None:
     ],
 )
 def test_how_a_container_ended(ended: RuntimeContainer, reason: str, code: int) -> None:
-    found = status(pod(restart_policy="Never"), observed(ended)).container_statuses[0]
-    assert found.state is not None and found.state.terminated is not None
-    assert (found.state.terminated.reason, found.state.terminated.exit_code) == (reason, code)
+    container_status = status(pod(restart_policy="Never"), observed(ended)).container_statuses[0]
+    assert container_status.state is not None and container_status.state.terminated is not None
+    assert (container_status.state.terminated.reason, container_status.state.terminated.exit_code) == (reason, code)
 
 
 def test_a_failed_pull_shows_the_error_first_and_the_back_off_then() -> None:
@@ -141,17 +141,17 @@ def test_what_held_a_pod_up_is_told_until_it_is_over() -> None:
 
 def test_while_init_containers_run_the_others_wait_for_them() -> None:
     wanted = pod(init_containers=(container("init"),))
-    found = status(wanted, observed(state("init")))
-    assert found.phase == "Pending" and conditions(found)["Initialized"] == "False"
-    current = found.container_statuses[0].state
+    reported = status(wanted, observed(state("init")))
+    assert reported.phase == "Pending" and conditions(reported)["Initialized"] == "False"
+    current = reported.container_statuses[0].state
     assert current is not None and current.waiting is not None and current.waiting.reason == "PodInitializing"
 
 
 def test_readiness_gates_hold_back_ready_but_not_the_containers() -> None:
     main = state()
     wanted = pod(readiness_gates=(PodReadinessGate(condition_type="example.com/lb"),))
-    found = conditions(status(wanted, ready(observed(main), main)))
-    assert (found["ContainersReady"], found["Ready"]) == ("True", "False")
+    by_type = conditions(status(wanted, ready(observed(main), main)))
+    assert (by_type["ContainersReady"], by_type["Ready"]) == ("True", "False")
 
 
 @pytest.mark.conformance("Pods, QOS")

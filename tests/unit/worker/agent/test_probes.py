@@ -83,8 +83,11 @@ async def test_a_closed_port_is_a_failed_probe(host: LinuxHost) -> None:
 
 
 async def test_the_facts_of_this_host_are_plausible(host: LinuxHost) -> None:
-    facts, found = await host.facts(), await host.measure("")
+    facts, measurement = await host.facts(), await host.measure("")
     assert facts.cpu_count >= 1 and facts.memory_bytes > 1 << 26 and len(facts.boot_id) == 36
-    assert 0 < found.memory_available_bytes <= found.memory_bytes == facts.memory_bytes and found.pids_available > 0
-    assert 0 < found.node.available_bytes <= found.node.total_bytes == facts.storage_bytes
-    assert found.cpu_nanoseconds > 0 and found.memory_used_bytes > 0
+    assert (
+        0 < measurement.memory_available_bytes <= measurement.memory_bytes == facts.memory_bytes
+        and measurement.pids_available > 0
+    )
+    assert 0 < measurement.node.available_bytes <= measurement.node.total_bytes == facts.storage_bytes
+    assert measurement.cpu_nanoseconds > 0 and measurement.memory_used_bytes > 0

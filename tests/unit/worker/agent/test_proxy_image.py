@@ -50,12 +50,12 @@ async def test_a_pod_whose_image_the_node_cannot_make_says_what_to_install(autoj
         main = Container(name="main", image="localhost/p:1", image_pull_policy="Never")
         w.cluster.put(pod(containers=(main,)))
 
-        def told() -> str:
+        def waiting_message() -> str:
             statuses = w.cluster.statuses.get("uid-web", PodStatus()).container_statuses
             state = statuses[0].state if statuses else None
             return (state.waiting.message or "") if state is not None and state.waiting is not None else ""
 
-        await w.cluster.until(lambda: told() == "install the package of localhost/p:1")
+        await w.cluster.until(lambda: waiting_message() == "install the package of localhost/p:1")
 
 
 async def test_an_image_that_the_node_makes_is_loaded_when_the_first_pod_wants_it(autojump_clock: MockClock) -> None:

@@ -60,9 +60,9 @@ def test_what_is_asked_for_is_set_aside_where_there_is_room(
 
 
 def test_a_restarted_agent_takes_what_was_told_for_what_is_set_aside() -> None:
-    told = ContainerStatus(name="main", resources=size(), allocated_resources={"cpu": "600m"})
+    container_status = ContainerStatus(name="main", resources=size(), allocated_resources={"cpu": "600m"})
     after = resized(sized(size()), size("2"))
-    seen = msgspec.structs.replace(after, status=PodStatus(container_statuses=(told,)))
+    seen = msgspec.structs.replace(after, status=PodStatus(container_statuses=(container_status,)))
     known = allocation.initial_allocation(seen)["main"]
     assert (known.requests["cpu"], known.limits["cpu"]) == ("600m", "500m")
 
@@ -139,13 +139,13 @@ async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock:
 
     async with world() as w:
 
-        def told() -> dict[str, ResourceRequirements | None]:
+        def reported_resources() -> dict[str, ResourceRequirements | None]:
             return {each.name: each.resources for each in w.cluster.statuses["uid-web"].container_statuses}
 
         w.cluster.put(wanted(0))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         w.cluster.put(msgspec.structs.replace(wanted(1), status=w.cluster.statuses["uid-web"]))
-        await w.cluster.until(lambda: told() == {name: after for name, (_, after) in changes.items()})
+        await w.cluster.until(lambda: reported_resources() == {name: after for name, (_, after) in changes.items()})
         assert {each.attempt for each in await w.running("uid-web")} == {0}
 
 
@@ -161,9 +161,9 @@ async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(
         before, after = wanted("1", "2Gi"), wanted("2", "4Gi")
         w.cluster.put(before)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        told = w.cluster.statuses["uid-web"]
-        assert (told.resources, told.allocated_resources) == (before.spec.resources, {"cpu": "1", "memory": "2Gi"})
-        w.cluster.put(msgspec.structs.replace(after, status=told))
+        status = w.cluster.statuses["uid-web"]
+        assert (status.resources, status.allocated_resources) == (before.spec.resources, {"cpu": "1", "memory": "2Gi"})
+        w.cluster.put(msgspec.structs.replace(after, status=status))
         await w.cluster.until(lambda: w.cluster.statuses["uid-web"].resources == after.spec.resources)
         limits = {each.name: w.runtime.limits(each.id) for each in await w.running("uid-web")}
         assert limits["free"] == ResourceLimits(cpu_millis=3000, cpu_shares=1536, memory_bytes=4 * GIB)
@@ -210,8 +210,8 @@ async def test_what_the_node_has_not_waits_and_comes_when_a_neighbour_is_gone(au
         await w.cluster.until(lambda: w.cluster.ready("uid-web") and w.cluster.ready("uid-other"))
         await change(w, before, size("2"))
         await w.cluster.until(lambda: condition(w, "PodResizePending") is not None)
-        told = condition(w, "PodResizePending")
-        assert told is not None and told.reason == "Deferred" and really(w) == size()
+        pending = condition(w, "PodResizePending")
+        assert pending is not None and pending.reason == "Deferred" and really(w) == size()
         w.cluster.delete(other, w.clock, grace_seconds=0)
         await w.cluster.until(lambda: really(w) == size("2"))
         assert condition(w, "PodResizePending") is None
@@ -225,9 +225,9 @@ async def test_less_memory_than_is_used_is_told_as_an_error_and_tried_again(auto
         w.runtime.stats.memory["main"] = GIB // 2
         await change(w, before, size(memory="256Mi"))
         await w.cluster.until(lambda: condition(w, "PodResizeInProgress") is not None)
-        told = condition(w, "PodResizeInProgress")
+        in_progress = condition(w, "PodResizeInProgress")
         await w.cluster.until(lambda: (condition(w, "PodResizeInProgress") or PodCondition()).reason == "Error")
-        assert told is not None and really(w) == size()
+        assert in_progress is not None and really(w) == size()
         w.runtime.stats.memory["main"] = GIB // 8
         await w.cluster.until(lambda: really(w) == size(memory="256Mi"))
 

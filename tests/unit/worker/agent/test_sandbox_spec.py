@@ -105,8 +105,10 @@ def given(
 
 
 def test_what_is_not_said_is_decided_for_confinement() -> None:
-    found = given()
-    assert found.no_new_privileges and set(found.capabilities_drop) == set(security_context.DROPPED_CAPABILITIES)
+    security_spec = given()
+    assert security_spec.no_new_privileges and set(security_spec.capabilities_drop) == set(
+        security_context.DROPPED_CAPABILITIES
+    )
     assert not given(SecurityContext(allow_privilege_escalation=True)).no_new_privileges
     assert not given(SecurityContext(privileged=True)).no_new_privileges
     assert given(SecurityContext(privileged=True)).capabilities_drop == ()

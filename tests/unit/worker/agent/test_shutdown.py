@@ -70,8 +70,8 @@ async def reboot(w: World, boot_id: str = "boot-2") -> None:
 
 
 def ready_reason(w: World) -> tuple[str, str | None]:
-    found = next(each for each in w.cluster.node_status.conditions if each.type == "Ready")
-    return found.status, found.reason
+    condition = next(each for each in w.cluster.node_status.conditions if each.type == "Ready")
+    return condition.status, condition.reason
 
 
 async def test_pods_come_back_after_the_boot_with_uid_and_address_and_one_restart_more(

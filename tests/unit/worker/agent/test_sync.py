@@ -53,12 +53,12 @@ def state(
 
 def observed(*states: RuntimeContainer, pid: int = 7, attached: int = 7, exited_at: float = 100.0) -> ObservedPod:
     sandbox = Sandbox(id="s", pod_uid="u", labels={}, network_pid=pid, created_at=WALL, containers=states)
-    found = ObservedPod(ips=("10.0.0.1",), attached_pid=attached, files=Generation(1, 1)).with_sandbox(
+    observed_pod = ObservedPod(ips=("10.0.0.1",), attached_pid=attached, files=Generation(1, 1)).with_sandbox(
         sandbox, exited_at
     )
-    told = {each.id: "" for each in states if each.phase is ContainerPhase.EXITED}
-    found = msgspec.structs.replace(found, messages=told)
-    return msgspec.structs.replace(found, images=frozenset(("a", "b", "main", "init", "second")))
+    messages = {each.id: "" for each in states if each.phase is ContainerPhase.EXITED}
+    observed_pod = msgspec.structs.replace(observed_pod, messages=messages)
+    return msgspec.structs.replace(observed_pod, images=frozenset(("a", "b", "main", "init", "second")))
 
 
 def steps(wanted: Pod, seen: ObservedPod, now: float = 100.0) -> list[PodStep]:

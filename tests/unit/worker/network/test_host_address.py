@@ -41,8 +41,12 @@ def test_a_master_known_by_name_or_on_this_host_tells_nothing_of_the_way_to_othe
 
 
 def test_only_addresses_that_others_could_use_are_news() -> None:
-    def told(kind: int, scope: int) -> bytes:
+    def netlink_message(kind: int, scope: int) -> bytes:
         return struct.pack("=IHHII", 24, kind, 0, 0, 0) + struct.pack("=BBBBI", 2, 24, 0, scope, 1)
 
-    assert list(parse_address_changes(told(20, 0) + told(21, 253) + told(16, 0))) == [True, False, False]
+    assert list(parse_address_changes(netlink_message(20, 0) + netlink_message(21, 253) + netlink_message(16, 0))) == [
+        True,
+        False,
+        False,
+    ]
     assert list(parse_address_changes(b"")) == []

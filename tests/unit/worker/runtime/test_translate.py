@@ -34,7 +34,7 @@ def inspected(status: str, *, started: str = START, finished: str = NEVER, code:
 
 
 @pytest.mark.parametrize(
-    ("what", "found", "alive", "keeper", "phase", "code"),
+    ("what", "inspection", "alive", "keeper", "phase", "code"),
     [
         ("never started", inspected("created", started=NEVER), False, False, ContainerPhase.CREATED, None),
         ("runs", inspected("running"), True, True, ContainerPhase.RUNNING, None),
@@ -54,9 +54,9 @@ def inspected(status: str, *, started: str = START, finished: str = NEVER, code:
     ],
 )
 def test_the_phase_is_what_really_is(
-    what: str, found: Any, alive: bool, keeper: bool, phase: ContainerPhase, code: int | None
+    what: str, inspection: Any, alive: bool, keeper: bool, phase: ContainerPhase, code: int | None
 ) -> None:
-    state = translate.container_state(found, alive=alive, monitor_alive=keeper, oom_kills=0)
+    state = translate.container_state(inspection, alive=alive, monitor_alive=keeper, oom_kills=0)
     assert (state.phase, state.exit_code) == (phase, code), what
     assert state.pid == (7 if phase is ContainerPhase.RUNNING else 0)
 
@@ -73,8 +73,8 @@ def test_the_phase_is_what_really_is(
 def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
     code: int, flag: bool, kills: int, verdict: bool
 ) -> None:
-    found = inspected("exited", finished=END, code=code, oom=flag)
-    state = translate.container_state(found, alive=False, monitor_alive=False, oom_kills=kills)
+    inspection = inspected("exited", finished=END, code=code, oom=flag)
+    state = translate.container_state(inspection, alive=False, monitor_alive=False, oom_kills=kills)
     assert state.oom_killed is verdict
 
 
@@ -90,8 +90,8 @@ def test_out_of_memory_is_the_verdict_only_when_the_main_process_died_of_it(
 def test_a_kill_that_nobody_sent_is_the_kernels_where_its_counter_could_not_be_read(
     code: int, limit_bytes: int, killed: bool, verdict: bool
 ) -> None:
-    found = {**inspected("exited", finished=END, code=code), "HostConfig": {"Memory": limit_bytes}}
-    state = translate.container_state(found, alive=False, monitor_alive=False, oom_kills=None, killed=killed)
+    inspection = {**inspected("exited", finished=END, code=code), "HostConfig": {"Memory": limit_bytes}}
+    state = translate.container_state(inspection, alive=False, monitor_alive=False, oom_kills=None, killed=killed)
     assert state.oom_killed is verdict
 
 

@@ -25,9 +25,9 @@ HEADERS = {
 
 
 def test_user_groups_uid_and_extras_are_taken_over() -> None:
-    found = impersonate(ROOT, HEADERS, state_with().view())
+    identity = impersonate(ROOT, HEADERS, state_with().view())
     groups = ("cn=dev, ou=people", "ops", "system:authenticated")
-    assert found == Identity("vera", groups, "7", {"example.com/team": ("a", "b")})
+    assert identity == Identity("vera", groups, "7", {"example.com/team": ("a", "b")})
     assert impersonate(ROOT, {"accept": "*/*"}, state_with().view()) is ROOT
 
 

@@ -28,8 +28,8 @@ async def make(kubectl: Kubectl, *words: str) -> str:
 
 
 async def test_roles_are_made_bound_shown_and_asked_about(kubectl: Kubectl) -> None:
-    told = await kubectl("auth", "can-i", "list", "pods", who=VERA, code=1)
-    assert told.stdout.startswith('no - pods is forbidden: User "vera" cannot list resource "pods"')
+    result = await kubectl("auth", "can-i", "list", "pods", who=VERA, code=1)
+    assert result.stdout.startswith('no - pods is forbidden: User "vera" cannot list resource "pods"')
     await make(kubectl, "role", "reader", "--verb=get,list", "--resource=pods,deployments.apps")
     await make(kubectl, "clusterrole", "scraper", "--verb=get", "--non-resource-url=/metrics")
     bound = await make(
@@ -45,8 +45,8 @@ async def test_roles_are_made_bound_shown_and_asked_about(kubectl: Kubectl) -> N
     assert "[get list]" in (await kubectl("describe", "role", "reader")).stdout
 
     more = bound.replace("name: vera", "name: tom").replace("name: readers", "name: readers\n  namespace: default")
-    told = await kubectl("auth", "reconcile", "--dry-run=client", "-f", "-", stdin=more)
-    assert "reconciliation required update" in told.stderr and "Name:tom" in told.stderr
+    result = await kubectl("auth", "reconcile", "--dry-run=client", "-f", "-", stdin=more)
+    assert "reconciliation required update" in result.stderr and "Name:tom" in result.stderr
 
 
 async def test_somebody_else_is_asked_for_and_as(kubectl: Kubectl) -> None:
@@ -55,5 +55,5 @@ async def test_somebody_else_is_asked_for_and_as(kubectl: Kubectl) -> None:
     someone = ("--as=tom", "--as-group=cn=dev, ou=people", "--as-group=ops", "--as-uid=7")
     assert "[cn=dev, ou=people ops system:authenticated]" in (await kubectl("auth", "whoami", *someone)).stdout
     assert (await kubectl("auth", "can-i", "list", "pods", *someone, code=1)).stdout.startswith("no")
-    told = await kubectl("get", "pods", *someone, who=VERA, code=1)
-    assert 'User "vera" cannot impersonate resource "users"' in told.stderr
+    result = await kubectl("get", "pods", *someone, who=VERA, code=1)
+    assert 'User "vera" cannot impersonate resource "users"' in result.stderr

@@ -59,14 +59,14 @@ async def opened(api: Api, nursery: trio.Nursery, what: tuple[str, str, dict[str
     method, path, headers = what
     answer = await api.ask(method, path, **headers, sec_websocket_protocol=SUBPROTOCOLS, **how)
     assert not isinstance(answer, Response), answer.body
-    found, socket = Opened(), FakeSocket()
+    stream, socket = Opened(), FakeSocket()
 
     async def run() -> None:
         await answer.run(socket.send if "upgrade" not in headers else socket)
-        found.ended.set()
+        stream.ended.set()
 
     nursery.start_soon(run)
-    return found
+    return stream
 
 
 @pytest.mark.parametrize("what", [WATCH, EXEC, FORWARD, LOG], ids=["watch", "exec", "port-forward", "log"])
@@ -129,5 +129,5 @@ async def test_kubectl_tells_why_a_command_was_cut_off(
     monkeypatch.setattr(streams, "RECHECK_SECONDS", 0.1)
     use(api, sessions=Node(quiet=True))
     async with kubectl_for(api, tmp_path) as kubectl:
-        told = await kubectl("exec", "-i", "p", "--", "sh", who=certificates.person("vera"), code=1)
-    assert 'User "vera" cannot create resource "pods/exec"' in told.stderr
+        result = await kubectl("exec", "-i", "p", "--", "sh", who=certificates.person("vera"), code=1)
+    assert 'User "vera" cannot create resource "pods/exec"' in result.stderr

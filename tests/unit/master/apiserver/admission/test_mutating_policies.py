@@ -57,7 +57,7 @@ async def test_changes_are_merged_and_patched_in_their_order(api: Api) -> None:
 
 
 @pytest.mark.parametrize(
-    ("mutation", "told"),
+    ("mutation", "message"),
     [
         (merges("Object{spec: Object.spec{replica: 3}}"), "field not declared in schema: spec.replica"),
         (merges("Object{spec: Object.spec{selector: {'matchLabels': {'a': 'b'}}}}"), "atomic"),
@@ -66,11 +66,11 @@ async def test_changes_are_merged_and_patched_in_their_order(api: Api) -> None:
         (merges("Object{spec: Object.spec{replicas: -1}}"), "must be greater than or equal to 0"),
     ],
 )
-async def test_a_change_that_cannot_be_made_is_refused_or_ignored(api: Api, mutation: Any, told: str) -> None:
+async def test_a_change_that_cannot_be_made_is_refused_or_ignored(api: Api, mutation: Any, message: str) -> None:
     await put_in_force(api, mutation)
     refused = await api.call("POST", DEPLOYMENTS, deployment())
-    assert refused.status == 422 and told in refused.value["message"]
-    if "greater" not in told:  # what the cluster refuses is no failure of the policy
+    assert refused.status == 422 and message in refused.value["message"]
+    if "greater" not in message:  # what the cluster refuses is no failure of the policy
         ignoring = {"spec": {"failurePolicy": "Ignore"}}
         await api.made("PATCH", f"{POLICIES}/p", ignoring, content_type="application/merge-patch+json")
         assert (await api.made("POST", DEPLOYMENTS, deployment()))["spec"]["replicas"] == 2

@@ -133,8 +133,8 @@ async def test_a_mutating_webhook_may_leave_out_an_object_by_its_name(api: Api) 
 @pytest.mark.conformance("Admission webhook, ordered mutation")
 async def test_a_later_webhook_sees_what_an_earlier_one_added(api: Api) -> None:
     def add(old: str, new: str, question: dict[str, Any]) -> dict[str, Any]:
-        found = old in question["object"]["data"]
-        return patch({"op": "add", "path": f"/data/{new}", "value": "yes"}) if found else {"allowed": True}
+        has_old = old in question["object"]["data"]
+        return patch({"op": "add", "path": f"/data/{new}", "value": "yes"}) if has_old else {"allowed": True}
 
     async with (
         webhook(functools.partial(add, "start", "stage-1")) as first,

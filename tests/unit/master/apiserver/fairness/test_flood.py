@@ -114,7 +114,7 @@ async def _ready(client: Client) -> None:
 async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhile(master: Path) -> None:
     alice, mallory = Client(master, "alice"), Client(master, "mallory")
     await _ready(alice)
-    told: Counter[int] = Counter()
+    status_counts: Counter[int] = Counter()
     waits: set[str] = set()
     refused = trio.Event()
 
@@ -131,7 +131,7 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
             else:
                 name = f"m-{number}-{index}"
                 status, headers = await client.ask("POST", CONFIG_MAPS, f'{{"metadata": {{"name": "{name}"}}}}')
-            told[status] += 1
+            status_counts[status] += 1
             if status == 429:
                 waits.add(headers["retry-after"])
                 refused.set()
@@ -142,13 +142,13 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
             for number in range(CONNECTIONS):
                 nursery.start_soon(flood, number, mallory.again())
             await refused.wait()
-            before = told[200] + told[201]
+            before = status_counts[200] + status_counts[201]
             served = 0
             while served < GETS:
                 status, _ = await alice.ask("GET", f"{CONFIG_MAPS}/a")
                 assert status != 429, "somebody else was to wait"
                 served += status == 200
-            meanwhile = told[200] + told[201] - before
+            meanwhile = status_counts[200] + status_counts[201] - before
             nursery.cancel_scope.cancel()
     await alice.close()
     assert waits == {"1"}

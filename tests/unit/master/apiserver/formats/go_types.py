@@ -55,8 +55,8 @@ class GoProgram:
         end = self._types_at + self._types_bytes
         for name_at in self._all(bytes([len(short)]) + short, self._types_at, end):
             offset = struct.pack("<i", name_at - 1 - self._types_at)
-            for found in self._all(offset, self._types_at, end):
-                address = self._types + found - self._types_at - 40
+            for position in self._all(offset, self._types_at, end):
+                address = self._types + position - self._types_at - 40
                 if address % 8 == 0 and self._kind(address) == _STRUCT and self._package(address) == package:
                     return address
         raise KeyError(f"{package}.{name}")
@@ -64,14 +64,14 @@ class GoProgram:
     def fields(self, address: int) -> list[GoField]:
         """Return the fields of the struct at ``address`` that protobuf knows."""
         first, count = self._read("<QQ", address + _TYPE_BYTES + 8)
-        found = []
+        go_fields = []
         for index in range(count):
             name_at, type_at, _ = self._read("<QQQ", first + 24 * index)
             _, tags = self._name(name_at)
             number, written = re.search(r'protobuf:"\w+,(\d+)', tags), re.search(r'json:"([^",]*)', tags)
             if number is not None:
-                found.append(GoField(int(number[1]), written[1] if written else "", *self._form(type_at)))
-        return found
+                go_fields.append(GoField(int(number[1]), written[1] if written else "", *self._form(type_at)))
+        return go_fields
 
     def _form(self, address: int) -> tuple[str, int]:
         kind = self._kind(address)

@@ -70,10 +70,10 @@ FORMS = {
 
 def flat(home: str, name: str) -> dict[str, ProtobufField]:
     """Return the fields of a message by their names in JSON, including those of inlined messages."""
-    found: dict[str, ProtobufField] = {}
+    by_name: dict[str, ProtobufField] = {}
     for field in protobuf_schema.message_fields(home, name).values():
-        found |= flat(field.api_version, field.type) if field.inline else {field.name: field}
-    return found
+        by_name |= flat(field.api_version, field.type) if field.inline else {field.name: field}
+    return by_name
 
 
 def spoken_for(field: ProtobufField) -> ProtobufField | None:
@@ -122,9 +122,9 @@ def differences(cls: type[ApiStruct], home: str, name: str, seen: set[tuple[type
 def test_every_field_of_a_served_kind_can_come_as_protobuf() -> None:
     bodies = [*((kind.kind, kind.cls) for kind in kinds.SERVED), *kinds.BODIES.items()]
     seen: set[tuple[type[ApiStruct], str]] = set()
-    found: list[str] = []
+    mismatches: list[str] = []
     for name, cls in bodies:
         version = cls().api_version  # type: ignore[attr-defined]
         if version in protobuf_schema.VERSIONS:
-            found += differences(cls, protobuf_schema.api_version_of(version, name), name, seen)
-    assert found == []
+            mismatches += differences(cls, protobuf_schema.api_version_of(version, name), name, seen)
+    assert mismatches == []

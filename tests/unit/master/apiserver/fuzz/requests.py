@@ -180,10 +180,10 @@ class Requests:
             value = {name: value[name] for name in chance.sample(sorted(value), min(len(value), 2))}
         return content_type, self._broken(json.dumps(value).encode())
 
-    def _step(self, pointer: str, found: Any) -> dict[str, Any]:
+    def _step(self, pointer: str, current: Any) -> dict[str, Any]:
         chance = self._chance
         verb = chance.choice(("add", "replace", "remove", "test", "move", "copy", "x"))
-        value = self.values.odd() if chance.random() < 0.5 else found
+        value = self.values.odd() if chance.random() < 0.5 else current
         return {"op": verb, "path": pointer, "value": value, "from": "/metadata/labels"}
 
     def _broken(self, data: bytes) -> bytes:

@@ -27,19 +27,19 @@ SEEDS = int(os.environ.get("O8_REQUESTS", "3000")) // A_SEED
 
 async def answer(api: Api, sent: Sent) -> Response | None:
     """Return the response; a stream is followed until it has nothing more to send for now."""
-    found = await api.ask(sent.method, sent.path, sent.body, who=sent.who, **sent.headers)
-    if isinstance(found, Response):
-        return found
+    response = await api.ask(sent.method, sent.path, sent.body, who=sent.who, **sent.headers)
+    if isinstance(response, Response):
+        return response
 
     async def follow() -> None:
         with contextlib.suppress(Orchestr8Error, ClientGone):
-            match found:
+            match response:
                 case StreamResponse():
-                    await found.run(_take)
+                    await response.run(_take)
                 case RelayedResponse():
-                    await found.run(Relay(_begin, _take))
+                    await response.run(Relay(_begin, _take))
                 case _:
-                    await found.run(FakeSocket(stays=False))
+                    await response.run(FakeSocket(stays=False))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow)
@@ -68,11 +68,11 @@ async def trouble(seed: int) -> str:
     requests = Requests(api, random.Random(seed))
     await requests.learn()
     for number, sent in zip(range(A_SEED), requests, strict=False):
-        found = await answer(api, sent)
-        if (found is None or found.status == 500) and await bugs(api):
+        response = await answer(api, sent)
+        if (response is None or response.status == 500) and await bugs(api):
             return f"request {number} found a bug: {sent}"
-        if found is not None and found.status < 300 and found.content_type == "application/json":
-            value = json.loads(found.body)
+        if response is not None and response.status < 300 and response.content_type == "application/json":
+            value = json.loads(response.body)
             if misfits := requests.values.misfits(value):
                 return f"request {number} got what no schema says, {misfits}: {sent}"
             requests.remember(value)

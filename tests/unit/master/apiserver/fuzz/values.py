@@ -62,10 +62,10 @@ class Values:
         known = self._known.setdefault(kind, [])
         known.append(value)
         del known[:-_KNOWN_AT_MOST]
-        for pointer, found in places(value):
-            if isinstance(found, str):
+        for pointer, item in places(value):
+            if isinstance(item, str):
                 said = self._said.setdefault(_field(pointer), [])
-                said.append(found)
+                said.append(item)
                 del said[:-_KNOWN_AT_MOST]
 
     def name(self, kind: str) -> str:
@@ -142,10 +142,10 @@ class Values:
                     value.append(copy.deepcopy(inner))
             return
 
-    def _of(self, schema: dict[str, Any], name: str, depth: int, told: str = "") -> Any:
+    def _of(self, schema: dict[str, Any], name: str, depth: int, description: str = "") -> Any:
         """A value of the type that ``schema`` says, for a field called ``name`` of which ``told`` is said."""
         chance = self._chance
-        told = schema.get("description", told)
+        description = schema.get("description", description)
         schema = self._resolved(schema)
         match schema.get("type") or schema.get("oneOf", [{}])[0].get("type"):
             case "object" if "properties" in schema:
@@ -154,9 +154,9 @@ class Values:
                 return {field: self._of(fields[field], field, depth - 1) for field in chosen}
             case "object":
                 item = schema.get("additionalProperties", {"type": "string"})
-                return {self.word(): self._of(item, name, depth - 1, told) for _ in range(chance.randint(0, 2))}
+                return {self.word(): self._of(item, name, depth - 1, description) for _ in range(chance.randint(0, 2))}
             case "array":
-                return [self._of(schema["items"], name, depth - 1, told) for _ in range(chance.randint(0, 2))]
+                return [self._of(schema["items"], name, depth - 1, description) for _ in range(chance.randint(0, 2))]
             case "integer":
                 return chance.choice((0, 1, 2, 80, 443, 30000, 70000, -1, 2**31 - 1))
             case "number":
@@ -165,7 +165,7 @@ class Values:
                 return chance.random() < 0.5
         if schema.get("format") in _FORMATS and chance.random() < 0.9:
             return _FORMATS[schema["format"]]
-        choices = re.findall(r"\b[A-Z]\w+", told)  # a description names what may be chosen
+        choices = re.findall(r"\b[A-Z]\w+", description)  # a description names what may be chosen
         return chance.choice(choices) if choices and chance.random() < 0.5 else self.word(name)
 
     def _misfits(self, value: Any, schema: dict[str, Any], path: str) -> Iterator[str]:

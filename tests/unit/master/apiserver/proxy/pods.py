@@ -33,14 +33,14 @@ Serve = Callable[[Request], AnyResponse]
 
 def repeats(request: Request) -> AnyResponse:
     """Answer with what the pod was asked."""
-    told = {
+    echo = {
         "method": request.method,
         "path": request.path,
         "query": request.query.raw,
         "headers": dict(request.headers),
         "body": request.body.decode(),
     }
-    return Response(body=json.dumps(told).encode())
+    return Response(body=json.dumps(echo).encode())
 
 
 class Pods:

@@ -36,8 +36,8 @@ async def test_every_method_reaches_the_root_and_who_only_reads_is_sent_there(ap
         client = front.client()
         for method in METHODS[1:]:
             status, body = await client.ask(method, f"{NAMESPACE}/{where}/proxy?method={method}")
-            told = json.loads(body)
-            assert (status, told["method"], told["path"], told["query"]) == (200, method, "/", f"method={method}")
+            echo = json.loads(body)
+            assert (status, echo["method"], echo["path"], echo["query"]) == (200, method, "/", f"method={method}")
         for method in ("GET", "HEAD"):
             status, _ = await client.ask(method, f"{NAMESPACE}/{where}/proxy?a")
             assert (status, client.headers["location"]) == (301, f"{NAMESPACE}/{where}/proxy/?a")
@@ -50,9 +50,9 @@ async def test_every_method_reaches_any_path(api: Api, where: str) -> None:
         client = front.client()
         for method in METHODS:
             status, body = await client.ask(method, f"{NAMESPACE}/{where}/proxy/some//p%20th/{method}/?wsdl&a=%2F")
-            told = json.loads(body)
-            assert (status, told["method"], told["path"]) == (200, method, f"/some//p th/{method}/")
-            assert told["query"] == "wsdl&a=%2F"
+            echo = json.loads(body)
+            assert (status, echo["method"], echo["path"]) == (200, method, f"/some//p th/{method}/")
+            assert echo["query"] == "wsdl&a=%2F"
         status, body = await client.ask("HEAD", f"{NAMESPACE}/{where}/proxy/some/path")
         assert (status, body, client.headers["content-type"]) == (200, b"", "application/json")
         assert int(client.headers["content-length"]) > 0
@@ -108,9 +108,9 @@ async def test_what_proves_who_the_client_is_does_not_reach_the_pod(api: Api) ->
             accept_encoding="gzip",
             x_other="2",
         )
-    told = json.loads(body)
-    assert (told["method"], told["body"]) == ("POST", "data")
-    assert told["headers"] == {
+    echo = json.loads(body)
+    assert (echo["method"], echo["body"]) == ("POST", "data")
+    assert echo["headers"] == {
         "host": "m1",
         "cookie": "session=1",
         "accept": "text/html",
@@ -156,10 +156,10 @@ async def test_where_nobody_answers_a_status_says_why(api: Api, where: str, stat
     async with serving(api) as front:
         api.store.put(pod("new", "", phase="Pending"))
         client = front.client()
-        found, body = await client.ask("POST", f"{NAMESPACE}/{where}/proxy/")
-    told = json.loads(body)
-    assert (found, told["kind"], told["code"]) == (status, "Status", status)
-    assert message in told["message"]
+        status_code, body = await client.ask("POST", f"{NAMESPACE}/{where}/proxy/")
+    refusal = json.loads(body)
+    assert (status_code, refusal["kind"], refusal["code"]) == (status, "Status", status)
+    assert message in refusal["message"]
     assert "retry-after" not in client.headers, "a client would ask the pod again by itself"
 
 
@@ -324,7 +324,7 @@ async def test_rules_name_the_method_and_the_pod_as_the_path_does(api: Api) -> N
 
 async def test_kubectl_reads_what_a_pod_serves(api: Api, tmp_path: Path) -> None:
     async with serving(api), kubectl_for(api, tmp_path) as kubectl:
-        told = json.loads((await kubectl("get", "--raw", f"{NAMESPACE}/services/web:http/proxy/a?b=c")).stdout)
+        echo = json.loads((await kubectl("get", "--raw", f"{NAMESPACE}/services/web:http/proxy/a?b=c")).stdout)
         refused = await kubectl("get", "--raw", f"{NAMESPACE}/pods/web:99/proxy/a", code=1)
-    assert (told["path"], told["query"]) == ("/a", "b=c")
+    assert (echo["path"], echo["query"]) == ("/a", "b=c")
     assert "inside the pod: Connection refused" in refused.stderr

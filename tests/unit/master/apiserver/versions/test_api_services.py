@@ -11,9 +11,9 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 async def test_every_group_and_version_is_listed(api: Api) -> None:
     await define(api)
-    found = await api.made("GET", SERVICES)
-    assert found["kind"] == "APIServiceList"
-    names = [item["metadata"]["name"] for item in found["items"]]
+    listing = await api.made("GET", SERVICES)
+    assert listing["kind"] == "APIServiceList"
+    names = [item["metadata"]["name"] for item in listing["items"]]
     assert {"v1.", "v1.apps", "v1beta1.metrics.k8s.io", f"v1.{GROUP}"} <= set(names)
     table = (await api.call("GET", f"{SERVICES}/v1.apps", accept=TABLE)).value
     assert table["rows"][0]["cells"][:3] == ["v1.apps", "Local", "True"]

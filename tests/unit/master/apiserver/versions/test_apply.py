@@ -55,8 +55,8 @@ async def test_status_and_scale_have_managers_of_their_own(api: Api) -> None:
     refused = await apply(api, {"spec": {"replicas": 3}}, "scaler", "/scale")
     assert refused.status == 409 and ".spec.replicas" in refused.value["message"]
     assert (await apply(api, {"spec": {"replicas": 3}}, "scaler", "/scale", force="true")).status == 200
-    found = await api.made("GET", f"{CRONTABS}/c")
-    assert found["spec"] == {"replicas": 3} and managed(found)["scaler"] == {"f:spec": {"f:replicas": {}}}
+    stored = await api.made("GET", f"{CRONTABS}/c")
+    assert stored["spec"] == {"replicas": 3} and managed(stored)["scaler"] == {"f:spec": {"f:replicas": {}}}
 
 
 async def test_a_field_that_the_schema_does_not_have_is_refused(api: Api) -> None:

@@ -275,12 +275,12 @@ def _said(objects: Any, uid: str = "u", **result: str) -> dict[str, Any]:
     ],
 )
 def test_an_answer_that_makes_no_sense_is_told(answer: Any, why: str) -> None:
-    with pytest.raises(NotConverted) as told:
+    with pytest.raises(NotConverted) as raised:
         converted_objects(json.dumps(answer).encode(), "u", [OBJECT], f"{GROUP}/v2")
-    assert why in str(told.value)
+    assert why in str(raised.value)
 
 
 def test_of_the_metadata_only_labels_and_annotations_change() -> None:
-    (found,) = converted_objects(json.dumps(_said([GOOD])).encode(), "u", [OBJECT], f"{GROUP}/v2")
-    assert (found.api_version, found.content) == (f"{GROUP}/v2", {"s": 2})
-    assert found.metadata.labels == {"a": "b"} and found.metadata.finalizers == ()
+    (converted,) = converted_objects(json.dumps(_said([GOOD])).encode(), "u", [OBJECT], f"{GROUP}/v2")
+    assert (converted.api_version, converted.content) == (f"{GROUP}/v2", {"s": 2})
+    assert converted.metadata.labels == {"a": "b"} and converted.metadata.finalizers == ()

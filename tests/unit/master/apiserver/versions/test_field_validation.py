@@ -21,8 +21,8 @@ async def _answers(api: Api, body: Any) -> list[tuple[int, str]]:
     """Return the responses to creating and to applying the object."""
     applied = f"{CRONTABS}/applied?fieldValidation=Strict&fieldManager=me"
     again = {**body, "metadata": {**body["metadata"], "name": "applied"}}
-    told = [await api.call("POST", STRICT, body), await api.call("PATCH", applied, again, **APPLY)]
-    return [(answer.status, answer.value.get("message", "")) for answer in told]
+    answers = [await api.call("POST", STRICT, body), await api.call("PATCH", applied, again, **APPLY)]
+    return [(answer.status, answer.value.get("message", "")) for answer in answers]
 
 
 @pytest.mark.parametrize(

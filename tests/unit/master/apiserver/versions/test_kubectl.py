@@ -34,9 +34,9 @@ class Kubectl:
             check=False,
             env={"HOME": str(self._home), "KUBECONFIG": str(self._home / "config")},
         )
-        told = result.stdout.decode() + result.stderr.decode()
-        assert (result.returncode != 0) is fails, told
-        return told
+        output = result.stdout.decode() + result.stderr.decode()
+        assert (result.returncode != 0) is fails, output
+        return output
 
 
 @asynccontextmanager

@@ -25,17 +25,17 @@ JSON_PATCH = "application/json-patch+json"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
-def _conditions(found: dict[str, Any]) -> dict[str, str]:
-    return {each["type"]: each["status"] for each in found["status"]["conditions"]}
+def _conditions(crd: dict[str, Any]) -> dict[str, str]:
+    return {each["type"]: each["status"] for each in crd["status"]["conditions"]}
 
 
 async def test_a_definition_is_served_once_its_names_are_accepted(api: Api) -> None:
     await api.made("POST", DEFINITIONS, definition())
     assert (await api.call("GET", CRONTABS)).status == 404
     control(api)
-    found = await api.made("GET", f"{DEFINITIONS}/crontabs.{GROUP}")
-    assert _conditions(found) == {"NamesAccepted": "True", "Established": "True"}
-    assert found["status"]["acceptedNames"]["singular"] == "crontab" and found["status"]["storedVersions"] == ["v1"]
+    crd = await api.made("GET", f"{DEFINITIONS}/crontabs.{GROUP}")
+    assert _conditions(crd) == {"NamesAccepted": "True", "Established": "True"}
+    assert crd["status"]["acceptedNames"]["singular"] == "crontab" and crd["status"]["storedVersions"] == ["v1"]
     assert (await api.made("GET", CRONTABS))["kind"] == "CronTabList"
 
 
@@ -47,12 +47,12 @@ async def test_a_master_that_lags_behind_finds_a_new_kind(api: Api) -> None:
 
 async def test_who_has_a_name_first_keeps_it(api: Api) -> None:
     await define(api)
-    found = await define(api, definition(plural="crates", kind="CronTab"))
-    assert _conditions(found) == {"NamesAccepted": "False", "Established": "False"}
+    crd = await define(api, definition(plural="crates", kind="CronTab"))
+    assert _conditions(crd) == {"NamesAccepted": "False", "Established": "False"}
     await api.made("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
     control(api)
-    found = await api.made("GET", f"{DEFINITIONS}/crates.{GROUP}")
-    assert _conditions(found) == {"NamesAccepted": "True", "Established": "True"}
+    crd = await api.made("GET", f"{DEFINITIONS}/crates.{GROUP}")
+    assert _conditions(crd) == {"NamesAccepted": "True", "Established": "True"}
 
 
 @pytest.mark.conformance("Custom Resource Definition, defaulting")
@@ -142,8 +142,8 @@ async def test_lists_are_cut_by_selectable_fields(api: Api) -> None:
     await define(api, definition(version(selectableFields=[{"jsonPath": ".spec.image"}])))
     for name, image in (("a", "red"), ("b", "blue")):
         await api.made("POST", CRONTABS, crontab(name, image=image))
-    found = await api.made("GET", f"{CRONTABS}?fieldSelector=spec.image=red")
-    assert [item["metadata"]["name"] for item in found["items"]] == ["a"]
+    listing = await api.made("GET", f"{CRONTABS}?fieldSelector=spec.image=red")
+    assert [item["metadata"]["name"] for item in listing["items"]] == ["a"]
     assert (await api.call("GET", f"{CRONTABS}?fieldSelector=spec.replicas=1")).status == 400
 
 

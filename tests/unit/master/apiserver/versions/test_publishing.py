@@ -27,7 +27,7 @@ KEEP = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
     """Return the kinds in the documents of this group, by version."""
     index = (await api.made("GET", "/openapi/v3"))["paths"]
-    found = {}
+    kinds_by_version = {}
     for place, where in index.items():
         if place.startswith(f"apis/{group}/"):
             schemas = (await api.made("GET", where["serverRelativeURL"]))["components"]["schemas"]
@@ -36,8 +36,8 @@ async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
                 for schema in schemas.values()
                 for each in schema.get("x-kubernetes-group-version-kind", ())
             }
-            found[place.rpartition("/")[2]] = {kind for kind in kinds if kind in ("CronTab", "Box")}
-    return found
+            kinds_by_version[place.rpartition("/")[2]] = {kind for kind in kinds if kind in ("CronTab", "Box")}
+    return kinds_by_version
 
 
 @pytest.mark.conformance(
@@ -103,8 +103,8 @@ async def test_kubectl_takes_unknown_fields_where_they_are_kept(
         for verb, value in (("create", 1), ("apply", 2)):
             await kubectl(verb, "-f", "-", stdin=json.dumps(crontab(anything=value)))
         kept = (await kubectl("get", "crontab", "c", "-o", "jsonpath={.spec.anything}")).stdout
-        told = " ".join((await kubectl("explain", explained[0])).stdout.split())
-    assert kept == "2" and explained[1] in told and "DESCRIPTION:" in told
+        output = " ".join((await kubectl("explain", explained[0])).stdout.split())
+    assert kept == "2" and explained[1] in output and "DESCRIPTION:" in output
 
 
 @pytest.mark.conformance("Custom Resource OpenAPI Publish, with validation schema")

@@ -26,9 +26,9 @@ AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryLi
 
 
 def _stored(api: Api) -> Any:
-    found = api.store.view().stored(f"CronTab.{GROUP}", "default", "c")
-    assert found is not None
-    return found.obj
+    stored = api.store.view().stored(f"CronTab.{GROUP}", "default", "c")
+    assert stored is not None
+    return stored.obj
 
 
 async def test_each_version_shows_what_is_kept_in_one(api: Api) -> None:
@@ -55,12 +55,12 @@ async def test_a_watch_shows_its_own_version_also_of_what_went(api: Api) -> None
 
 @pytest.mark.conformance("Custom Resource Definition, defaulting")
 async def test_defaults_and_cuts_that_came_later_show_in_old_objects(api: Api) -> None:
-    found = await define(api)
+    crd = await define(api)
     await api.made("POST", CRONTABS, crontab(image="a"))
     changed = {**SPEC["properties"], "color": {"type": "string", "default": "red"}}
     del changed["image"]
     body = definition(version(spec={**SPEC, "properties": changed}))
-    body["metadata"]["resourceVersion"] = found["metadata"]["resourceVersion"]
+    body["metadata"]["resourceVersion"] = crd["metadata"]["resourceVersion"]
     await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
     assert (await api.made("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "color": "red"}
 
@@ -88,8 +88,8 @@ async def test_an_object_written_again_moves_to_the_version_of_storage(api: Api)
     await define(api, definition(version(), version("v2", storage=False)))
     made = await api.made("POST", CRONTABS, crontab())
     body = definition(version(storage=False), version("v2"))
-    found = await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
-    assert found["status"]["storedVersions"] == ["v1", "v2"]
+    crd = await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
+    assert crd["status"]["storedVersions"] == ["v1", "v2"]
     await api.made("PUT", f"{CRONTABS}/c", made)
     assert _stored(api).api_version == f"{GROUP}/v2"
     without = await api.call("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version("v2")))

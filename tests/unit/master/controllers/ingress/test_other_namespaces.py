@@ -77,10 +77,10 @@ def served(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             try:
                 with socket.create_connection(("127.0.0.1", ports[1]), 5) as plain:
                     with context.wrap_socket(plain, server_hostname=host) as secured:
-                        found = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
+                        certificate = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
             except ssl.SSLError:
                 return ""
-            return str(found.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value)
+            return str(certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value)
 
         def listens() -> bool:
             assert proxy.poll() is None, (folder / "log").read_text()
@@ -109,8 +109,8 @@ def test_a_host_shows_certificates_of_its_own_namespace_alone(tmp_path: Path) ->
         assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only one, though for another name"
         assert shown("thief.example.com") == "system:master:a-all"
         assert shown("bare.example.com") == "", "nobody's rather than somebody else's"
-    told = routing.ingress_routes(view).problems["thief/web-3"]
-    assert "shop.example.com belongs to an Ingress of another namespace, which is older" in told
+    problems = routing.ingress_routes(view).problems["thief/web-3"]
+    assert "shop.example.com belongs to an Ingress of another namespace, which is older" in problems
 
 
 KEYS = {
@@ -143,8 +143,8 @@ def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(tmp_path: Path
         pair("bad", "odd", "bad.com", key=ec.generate_private_key(curve())),
         pair("shop", "good", "shop.com"),
     )
-    (told,) = cluster_problems(view, NOW)
-    assert told.hurts == "ingress bad/web-0" and "which browsers do not take" in told.cause
+    (problem,) = cluster_problems(view, NOW)
+    assert problem.hurts == "ingress bad/web-0" and "which browsers do not take" in problem.cause
     with served(view, tmp_path) as shown:
         assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
 
@@ -161,8 +161,8 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
         "more", ("h.com", "Prefix", "/more", "a:80"), minute=1, annotations=redirect,
         tls=[{"hosts": ["i.com"]}], defaultBackend=backend("a:80"),
     )  # fmt: skip
-    found = routing.ingress_routes(view_of(site("shop", "h.com"), of("thief", foreign)))
-    (h,) = (each for each in found.virtual_hosts if each.host == "h.com")
+    routes = routing.ingress_routes(view_of(site("shop", "h.com"), of("thief", foreign)))
+    (h,) = (each for each in routes.virtual_hosts if each.host == "h.com")
     assert (h.redirect, h.default) == (False, None)
 
 

@@ -139,8 +139,8 @@ def test_an_ingress_of_another_class_is_not_served() -> None:
 def test_a_service_that_is_missing_answers_503_and_says_why() -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/", "none:80"), ("h.com", "Prefix", "/b", "b:none")), B)
     assert dialled(view, "h.com", "/") == "503" == dialled(view, "h.com", "/b")
-    told = routing.ingress_routes(view).problems["shop/web"]
-    assert told == ("there is no service shop/none", "service shop/b has no port none")
+    problems = routing.ingress_routes(view).problems["shop/web"]
+    assert problems == ("there is no service shop/none", "service shop/b has no port none")
 
 
 def test_a_service_without_an_address_is_its_ready_endpoints() -> None:
@@ -187,8 +187,8 @@ def test_a_certificate_may_have_any_bytes_between_its_blocks() -> None:
     chain = "friendlyName: Schlüssel\n".encode("latin-1") + base64.b64decode(secret["data"]["tls.crt"])
     secret["data"]["tls.crt"] = base64.b64encode(chain).decode()
     view = view_of(ingress("web", ("h.com", "Prefix", "/", "a:80"), tls=[{"secretName": "have"}]), secret, A)
-    (found,) = routing.ingress_routes(view).certificates
-    assert "BEGIN CERTIFICATE" in found.chain
+    (certificate,) = routing.ingress_routes(view).certificates
+    assert "BEGIN CERTIFICATE" in certificate.chain
 
 
 def test_challenges_come_before_everything_and_a_redirect_before_the_rules() -> None:

@@ -31,8 +31,8 @@ class Cluster(World):
 
     @property
     def job(self) -> Job:
-        found: Job = self.get(Job, "sum")
-        return found
+        job: Job = self.get(Job, "sum")
+        return job
 
     @property
     def numbers(self) -> tuple[int, int, int]:

@@ -49,8 +49,8 @@ def test_a_policy_says_what_a_failure_means(
     assert cluster.numbers == (0, 0, failed)
     assert cluster.conditions == ([("FailureTarget", reason), ("Failed", reason)] if reason else [])
     if reason:
-        told = f"Container main for pod default/{name} failed with exit code {code} matching FailJob rule at index 0"
-        assert cluster.job.status.conditions[-1].message == told
+        message = f"Container main for pod default/{name} failed with exit code {code} matching FailJob rule at index 0"
+        assert cluster.job.status.conditions[-1].message == message
 
 
 def test_the_policy_also_judges_pods_that_went_with_their_node() -> None:

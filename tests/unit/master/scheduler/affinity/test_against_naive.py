@@ -130,8 +130,8 @@ def test_the_nodes_that_fit_are_those_of_the_definition(
         for facts in waiting(made):
             new = next(each for each in pods if each.metadata.name == facts.name)
             judge = made.affinity_evaluator(facts)
-            found = {each.name for each in made.nodes() if judge is None or judge.passes(each)}
-            assert found == {each.metadata.name for each in nodes if may_go(new, each, there, nodes)}
+            passing = {each.name for each in made.nodes() if judge is None or judge.passes(each)}
+            assert passing == {each.metadata.name for each in nodes if may_go(new, each, there, nodes)}
         index = data.draw(st.integers(0, len(pods) - 1))
         old, change = pods[index], data.draw(st.sampled_from(["move", "label", "remove"]))
         if change == "remove" and len(pods) > 1:

@@ -122,8 +122,8 @@ def test_pods_of_one_round_count_for_each_other() -> None:
 
 
 def test_a_spread_over_zones_holds_through_a_round() -> None:
-    found = placed(cluster(HOSTS[:3], [asking(f"p{i}", owner="rs", spread=[even(ZONE)]) for i in range(8)]))
-    assert sorted(found.values()) == ["a", "a", "b", "b", "c", "c", "c", "c"]
+    placements = placed(cluster(HOSTS[:3], [asking(f"p{i}", owner="rs", spread=[even(ZONE)]) for i in range(8)]))
+    assert sorted(placements.values()) == ["a", "a", "b", "b", "c", "c", "c", "c"]
 
 
 @pytest.mark.parametrize(
@@ -209,8 +209,8 @@ def test_who_asks_for_nothing_among_those_who_ask_for_nothing_has_no_judge() -> 
 def test_pods_of_lower_priority_that_stand_in_the_way_leave() -> None:
     there = [web("w", "a", phase="Running"), web("d", "a", labels=OTHER, phase="Running")]
     made = cluster([host("a")], [asking("new", apart=[to(HOST)], priority=10), *there])
-    (found,) = schedule(waiting(made), made).nominations
-    assert [victim.name for victim in found.victims] == ["w"]
+    (nomination,) = schedule(waiting(made), made).nominations
+    assert [victim.name for victim in nomination.victims] == ["w"]
 
 
 def test_nobody_is_pushed_away_for_a_pod_that_needs_him() -> None:

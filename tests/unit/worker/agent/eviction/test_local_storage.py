@@ -43,8 +43,8 @@ def test_whoever_uses_more_than_its_limit_is_named(
 ) -> None:
     used = {name: amount * MIB for name, amount in containers.items()}
     assert is_limited(wanted)
-    found = exceeded_limit(wanted, used, {name: amount * MIB for name, amount in volumes.items()})
-    assert found.endswith(why) and bool(found) == bool(why)
+    message = exceeded_limit(wanted, used, {name: amount * MIB for name, amount in volumes.items()})
+    assert message.endswith(why) and bool(message) == bool(why)
 
 
 def test_a_pod_without_limits_is_not_even_looked_at() -> None:

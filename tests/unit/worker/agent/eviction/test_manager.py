@@ -59,7 +59,7 @@ async def test_the_pod_that_uses_most_beyond_its_request_is_ended_and_no_other(a
         assert await w.containers("uid-greedy") == [] and "uid-greedy" not in w.network.addresses
         assert w.cluster.phase("uid-modest") == w.cluster.phase("uid-small") == "Running"
         assert reason(w, "uid-greedy") == ("Failed", "Evicted"), "what is left of it is its object"
-        assert "EvictionThresholdMet" in [told for told, _ in w.cluster.events]
+        assert "EvictionThresholdMet" in [reason for reason, _ in w.cluster.events]
         await w.cluster.until(lambda: w.cluster.condition("MemoryPressure") == "False")
 
 

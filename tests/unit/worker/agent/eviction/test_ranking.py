@@ -21,8 +21,8 @@ def pod(name: str, *, priority: int = 0, requests: dict[str, str] | None = None,
         "metadata": {"name": name, "namespace": "default", "uid": f"uid-{name}"},
         "spec": {"containers": [container], "priority": priority, **spec},
     }
-    found: Pod = codec.from_builtins("Pod", body)
-    return found
+    decoded: Pod = codec.from_builtins("Pod", body)
+    return decoded
 
 
 def candidate(name: str, used: int, *, priority: int = 0, **requests: str) -> Candidate:
@@ -110,7 +110,7 @@ TOLERATES = [{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists",
 
 
 @pytest.mark.parametrize(
-    ("conditions", "found", "let_in"),
+    ("conditions", "candidate", "admitted"),
     [
         (set(), pod("best-effort"), True),
         ({MEMORY}, pod("best-effort"), False),
@@ -123,8 +123,8 @@ TOLERATES = [{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists",
         ({PIDS, MEMORY}, pod("burstable", requests={"memory": "1Mi"}), False),
     ],
 )
-def test_who_is_let_in_under_pressure(conditions: set[str], found: Pod, let_in: bool) -> None:
-    refusal = refusal_reason(found, frozenset(conditions))
-    assert (refusal == "") == let_in
-    if not let_in:
+def test_who_is_let_in_under_pressure(conditions: set[str], candidate: Pod, admitted: bool) -> None:
+    refusal = refusal_reason(candidate, frozenset(conditions))
+    assert (refusal == "") == admitted
+    if not admitted:
         assert refusal == f"Pod was rejected: The node had condition: [{', '.join(sorted(conditions))}]."

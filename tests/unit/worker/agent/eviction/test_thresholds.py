@@ -47,9 +47,13 @@ def after(
 ) -> Pressure:
     """The state after measurements at these times."""
     state = NO_PRESSURE
-    for now, found in measures:
+    for now, measurement in measures:
         state = advance(
-            state, thresholds(settings or NodeSettings()), signal_levels(found), now, transition_seconds=transition
+            state,
+            thresholds(settings or NodeSettings()),
+            signal_levels(measurement),
+            now,
+            transition_seconds=transition,
         )
     return state
 
@@ -59,7 +63,7 @@ def signals(state: Pressure) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("found", "conditions", "short"),
+    ("measurement", "conditions", "short"),
     [
         (measured(), set(), []),
         (measured(memory=100 * MIB), set(), []),
@@ -72,8 +76,8 @@ def signals(state: Pressure) -> list[str]:
         (measured(memory=0, pids=0), {MEMORY, PIDS}, ["memory.available", "pid.available"]),
     ],
 )
-def test_the_defaults_are_kubernetes(found: HostMeasurement, conditions: set[str], short: list[str]) -> None:
-    state = after((0, found))
+def test_the_defaults_are_kubernetes(measurement: HostMeasurement, conditions: set[str], short: list[str]) -> None:
+    state = after((0, measurement))
     assert state.conditions == conditions
     assert signals(state) == short
 

@@ -20,10 +20,10 @@ def image(name: str, size_bytes: int = 60, *, used: bool = False, names: tuple[s
 
 def pulled(*names: str) -> PullRecords:
     """One after the other, a second each."""
-    found = PullRecords()
+    records = PullRecords()
     for seconds, name in enumerate(names):
-        found = found.with_pulled(image(name), f"r.lab/{name}:1", (), float(seconds))
-    return found
+        records = records.with_pulled(image(name), f"r.lab/{name}:1", (), float(seconds))
+    return records
 
 
 def removed(
@@ -40,8 +40,8 @@ def test_a_full_disk_costs_the_images_that_were_unused_the_longest_and_no_more_t
 
 def test_a_node_under_pressure_gets_what_it_needs_although_the_disk_is_below_its_thresholds() -> None:
     images, known = [image("a"), image("b"), image("c")], pulled("a", "b", "c")
-    found, missing = pull_records.images_to_remove(known, images, SETTINGS, ROOMY, OLD, 70)
-    assert [victim.names[0] for victim in found] == ["r.lab/a:1", "r.lab/b:1"] and missing == 0
+    victims, missing = pull_records.images_to_remove(known, images, SETTINGS, ROOMY, OLD, 70)
+    assert [victim.names[0] for victim in victims] == ["r.lab/a:1", "r.lab/b:1"] and missing == 0
     assert pull_records.images_to_remove(known, images, SETTINGS, ROOMY, OLD, 1_000)[1] == 1_000 - 3 * 60
 
 

@@ -128,7 +128,7 @@ NODE = "w1"
 
 
 @pytest.mark.parametrize(
-    ("told", "remove", "say"),
+    ("assigned_volume", "remove", "say"),
     [
         (volume(), [], ["made"]),
         (volume("w1", storage.MADE), [], []),
@@ -142,11 +142,11 @@ NODE = "w1"
     ],
 )
 def test_a_folder_is_removed_only_where_it_is_and_when_everybody_has_let_go(
-    told: PersistentVolume, remove: list[str], say: list[str]
+    assigned_volume: PersistentVolume, remove: list[str], say: list[str]
 ) -> None:
-    found = folder_tasks([told], {"pv"}, NODE, NODE)
-    assert [word.what for word in found.remove] == remove
-    assert [word.what for word in found.report] == say
+    tasks = folder_tasks([assigned_volume], {"pv"}, NODE, NODE)
+    assert [word.what for word in tasks.remove] == remove
+    assert [word.what for word in tasks.report] == say
 
 
 async def test_after_a_restart_the_data_are_mounted_again_without_any_master(autojump_clock: MockClock) -> None:

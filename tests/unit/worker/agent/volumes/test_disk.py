@@ -170,9 +170,9 @@ async def test_what_is_read_and_written_back_is_the_same_to_the_last_attribute(v
     data = await archived(volumes, "pv")
     await restore(volumes, "copy", data)
     copy = Path(await volumes.ensure_folder("copy", make=False))
-    found = (copy / "folder/file").stat()
-    assert (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)) == (1000, 2000, 0o4640)
-    assert found.st_ino == (copy / "hard").stat().st_ino and str((copy / "soft").readlink()) == "/etc/passwd"
+    file_stat = (copy / "folder/file").stat()
+    assert (file_stat.st_uid, file_stat.st_gid, stat.S_IMODE(file_stat.st_mode)) == (1000, 2000, 0o4640)
+    assert file_stat.st_ino == (copy / "hard").stat().st_ino and str((copy / "soft").readlink()) == "/etc/passwd"
     assert (copy / "sparse").stat().st_size == 50 << 20 and (copy / "sparse").stat().st_blocks < 100
     assert len(data) < 1 << 20
 

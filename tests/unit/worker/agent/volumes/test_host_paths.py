@@ -60,9 +60,9 @@ def srv(tmp_path: Path) -> Path:
     ("kind", "path"), [("", "a/b"), ("DirectoryOrCreate", "a/b"), ("FileOrCreate", "file"), ("Directory", ".")]
 )
 async def test_what_is_there_or_may_be_made_is_mounted(kind: str, path: str, volumes: LinuxVolumes, srv: Path) -> None:
-    found = Path(await volumes.host_path("uid", "v", str(srv), str(srv / path), kind))
-    assert (srv / path).exists() and found.samefile(srv / path)
-    assert await volumes.host_path("uid", "v", str(srv), str(srv / path), kind) == str(found)
+    mounted = Path(await volumes.host_path("uid", "v", str(srv), str(srv / path), kind))
+    assert (srv / path).exists() and mounted.samefile(srv / path)
+    assert await volumes.host_path("uid", "v", str(srv), str(srv / path), kind) == str(mounted)
 
 
 @pytest.mark.parametrize(
@@ -98,13 +98,13 @@ async def test_letting_go_leaves_the_hosts_own_mounts_and_new_ones_of_the_host_a
         for name in ("early", "late"):
             (srv / name).mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "early", str(srv / "early")], check=True)
-        found = Path(await volumes.host_path("uid", "v", str(srv), str(srv), "Directory"))
+        mounted = Path(await volumes.host_path("uid", "v", str(srv), str(srv), "Directory"))
         subprocess.run(["mount", "-t", "tmpfs", "late", str(srv / "late")], check=True)
         for name in ("early", "late"):
             (srv / name / "seen").touch()
-            assert (found / name / "seen").exists()
+            assert (mounted / name / "seen").exists()
         await volumes.unmount("uid")
-        assert not found.exists()
+        assert not mounted.exists()
         assert (srv / "early/seen").exists() and (srv / "late/seen").exists()
     finally:
         subprocess.run(["umount", "--recursive", str(srv)], check=True)

@@ -116,14 +116,14 @@ def test_what_is_made_from_an_object_is_mounted_read_only() -> None:
     main = container(
         volume_mounts=(VolumeMount(name="conf", mount_path="/c"), VolumeMount(name="own", mount_path="/o"))
     )
-    found = resolve_mounts(pod(volumes=(conf, own)), main, {"conf": "/host/c", "own": "/host/o"}, {})
-    assert [(mount.target, mount.read_only) for mount in found] == [("/c", True), ("/o", False)]
+    mounts = resolve_mounts(pod(volumes=(conf, own)), main, {"conf": "/host/c", "own": "/host/o"}, {})
+    assert [(mount.target, mount.read_only) for mount in mounts] == [("/c", True), ("/o", False)]
 
 
 def files(volume: Volume, **spec: Any) -> dict[str, VolumeFile]:
-    (found,) = plan.plan(pod(volumes=(volume,), **spec), KNOWN, {"memory": "8Gi", "cpu": "4"})
-    assert isinstance(found, plan.GeneratedFiles)
-    return dict(found.files)
+    (volume_plan,) = plan.plan(pod(volumes=(volume,), **spec), KNOWN, {"memory": "8Gi", "cpu": "4"})
+    assert isinstance(volume_plan, plan.GeneratedFiles)
+    return dict(volume_plan.files)
 
 
 def test_a_projected_volume_joins_its_sources_in_memory() -> None:
@@ -143,8 +143,8 @@ def test_a_projected_volume_joins_its_sources_in_memory() -> None:
         "token": (b"s3cret", 0o440),
         "name": (b"web", 0o440),
     }
-    (found,) = planned(volume)
-    assert isinstance(found, plan.GeneratedFiles) and found.secret
+    (volume_plan,) = planned(volume)
+    assert isinstance(volume_plan, plan.GeneratedFiles) and volume_plan.secret
 
 
 def test_the_downward_api_tells_labels_annotations_and_resources() -> None:
@@ -158,15 +158,15 @@ def test_the_downward_api_tells_labels_annotations_and_resources() -> None:
         ),
     )
     main = container(resources=ResourceRequirements(limits={"cpu": "250m"}))
-    told = with_metadata(
+    annotated_pod = with_metadata(
         pod(volumes=(Volume(name="v", downward_api=DownwardAPIVolumeSource(items=items)),), containers=(main,)),
         labels={"tier": "front", "app": 'a"b'},
     )
-    (found,) = plan.plan(told, KNOWN, {})
-    assert isinstance(found, plan.GeneratedFiles)
-    assert found.files["labels"].data == b'app="a\\"b"\ntier="front"'
-    assert found.files["app"].data == b'a"b'
-    assert (found.files["cpu"].data, found.files["cpu"].mode) == (b"250", 0o400)
+    (volume_plan,) = plan.plan(annotated_pod, KNOWN, {})
+    assert isinstance(volume_plan, plan.GeneratedFiles)
+    assert volume_plan.files["labels"].data == b'app="a\\"b"\ntier="front"'
+    assert volume_plan.files["app"].data == b'a"b'
+    assert (volume_plan.files["cpu"].data, volume_plan.files["cpu"].mode) == (b"250", 0o400)
 
 
 def test_with_fs_group_made_files_belong_to_it_and_it_may_read_them() -> None:
@@ -178,8 +178,8 @@ def test_with_fs_group_made_files_belong_to_it_and_it_may_read_them() -> None:
 def test_a_folder_in_memory_is_never_larger_than_what_the_pod_may_use() -> None:
     volume = Volume(name="v", empty_dir=EmptyDirVolumeSource(medium="Memory", size_limit="1Gi"))
     main = container(resources=ResourceRequirements(limits={"memory": "64Mi"}))
-    (found,) = plan.plan(pod(volumes=(volume,), containers=(main,)), KNOWN, {"memory": "8Gi"})
-    assert isinstance(found, plan.EmptyDir) and found.size_bytes == 64 << 20
+    (volume_plan,) = plan.plan(pod(volumes=(volume,), containers=(main,)), KNOWN, {"memory": "8Gi"})
+    assert isinstance(volume_plan, plan.EmptyDir) and volume_plan.size_bytes == 64 << 20
 
 
 def test_a_share_is_mounted_as_the_pod_asks() -> None:
@@ -275,8 +275,8 @@ def test_a_volume_for_one_pod_alone_is_refused_to_a_second_pod_of_this_node() ->
 )
 def test_a_variable_in_a_sub_path_must_be_known() -> None:
     mount = VolumeMount(name="v", mount_path="/v", sub_path_expr="$(POD)/logs")
-    (found,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": "web-0"})
-    assert found.sub_path == "web-0/logs"
+    (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": "web-0"})
+    assert resolved.sub_path == "web-0/logs"
     with pytest.raises(VolumeFailed, match="unknown variable"):
         resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
     with pytest.raises(VolumeFailed, match="relative path"):
@@ -288,5 +288,5 @@ def test_a_variable_in_a_sub_path_must_be_known() -> None:
 )
 def test_propagation_is_passed_on(asked: str | None, got: str) -> None:
     mount = VolumeMount(name="v", mount_path="/v", mount_propagation=asked)
-    (found,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
-    assert found.propagation == got
+    (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {})
+    assert resolved.propagation == got

@@ -42,10 +42,10 @@ def _verdict(table: dict[str, Any], rule: str, packet: Packet) -> str:
         return ""  # the packet begins a new connection
     if rule == "iifname . oifname @own accept":
         return "accept" if f'"{packet.came}" . "{packet.goes}"' in table["collections"]["own"] else ""
-    found = re.fullmatch(r"([io])ifname vmap @(\w+)", rule)
-    if found:
-        link = packet.came if found[1] == "i" else packet.goes
-        jump = table["collections"][found[2]].get(f'"{link}"', "")
+    vmap_match = re.fullmatch(r"([io])ifname vmap @(\w+)", rule)
+    if vmap_match:
+        link = packet.came if vmap_match[1] == "i" else packet.goes
+        jump = table["collections"][vmap_match[2]].get(f'"{link}"', "")
         return _run(table, jump.removeprefix("jump "), packet) if jump else ""
     *matches, verdict = re.findall(
         r"ip6? [sd]addr(?: \. meta l4proto \. th dport)? (?:@\w+|\{[^}]*\})|\w+ dport \{[^}]*\}|meta l4proto \w+|\w+",

@@ -149,7 +149,7 @@ def test_the_check_finds_a_missing_rule() -> None:
 # -- which node gets what -----------------------------------------------------------------------------------------
 
 
-def told(cluster: TwoNodes, name: str) -> set[tuple[str, str, str]]:
+def policy_keys(cluster: TwoNodes, name: str) -> set[tuple[str, str, str]]:
     return {key for key in cluster.known[name].objects if key[0] in ("NetworkPolicy", "PeerSet")}
 
 
@@ -159,16 +159,16 @@ FROM_APP = policy("x", pod_selector=LabelSelector(), ingress=(NetworkPolicyIngre
 
 def test_only_a_node_whose_pod_is_selected_hears_of_a_policy_and_its_peers() -> None:
     cluster = TwoNodes(FROM_APP, pod("x", "a", "w1"), pod("y", "a", "w2", app="1"), pod("y", "b", "w2", app="2"))
-    assert [key[0] for key in sorted(told(cluster, "w1"))] == ["NetworkPolicy", "PeerSet"]
-    assert told(cluster, "w2") == set()
+    assert [key[0] for key in sorted(policy_keys(cluster, "w1"))] == ["NetworkPolicy", "PeerSet"]
+    assert policy_keys(cluster, "w2") == set()
     (peer_set,) = cluster.known["w1"].peer_sets()
     assert [peer.ips[0] for peer in peer_set.peers] == ["10.70.2.8"], "not the pod that the policy does not name"
     cluster.world.put(pod("x", "b", "w2"))
     cluster.record()
-    assert [key[0] for key in sorted(told(cluster, "w2"))] == ["NetworkPolicy", "PeerSet"]
+    assert [key[0] for key in sorted(policy_keys(cluster, "w2"))] == ["NetworkPolicy", "PeerSet"]
     cluster.world.remove(cluster.world.get(Pod, "a", "x"))
     cluster.record()
-    assert told(cluster, "w1") == set()
+    assert policy_keys(cluster, "w1") == set()
 
 
 def test_who_leaves_while_its_namespace_gets_other_labels_is_let_in_no_more() -> None:
@@ -193,10 +193,10 @@ def test_policy_and_peers_are_told_before_the_pod_that_they_are_for() -> None:
 
 def test_a_pod_that_comes_makes_one_set_of_one_node_new() -> None:
     cluster = TwoNodes(FROM_APP, pod("x", "a", "w1"), pod("y", "a", "w2", app="1"), pod("z", "a", "w1", app="1"))
-    before = {key: cluster.known["w1"].objects[key] for key in told(cluster, "w1")}
+    before = {key: cluster.known["w1"].objects[key] for key in policy_keys(cluster, "w1")}
     cluster.world.put(pod("y", "b", "w2", app="1"))
     cluster.record()
-    changed = {key[:2] for key in told(cluster, "w1") if cluster.known["w1"].objects[key] is not before.get(key)}
+    changed = {key[:2] for key in policy_keys(cluster, "w1") if cluster.known["w1"].objects[key] is not before.get(key)}
     assert changed == {("PeerSet", "w2")}
 
 
