@@ -1,4 +1,4 @@
-"""For every level: no example of a property may fail for being slow, and each failure prints how to see it again.
+"""Configure every level: no example of a property fails for being slow, and each failure prints how to repeat it.
 
 Programs under test can be interrupted, also when the tests run as a job in a shell's background, which ignores SIGINT.
 """

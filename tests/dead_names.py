@@ -106,7 +106,7 @@ def _is_path(name: str) -> bool:
 
 @cache
 def _is_module(name: str) -> bool:
-    """Whether the dotted name is a module, or something that the text of a module or package mentions."""
+    """Tell whether the dotted name is a module, or something that the text of a module or package mentions."""
     parts = name.split(".")
     for count in range(len(parts), 0, -1):
         module = ROOT.joinpath(*parts[:count])

@@ -27,7 +27,7 @@ _PARTS = ("decisions", "store", "bounds", "etcd", "idle", "pods", "restart", "le
 
 @dataclass(frozen=True)
 class Length:
-    """How often and how long; ``full`` is what docs/benchmarks.md reports."""
+    """Say how often and how long to measure; ``full`` is what docs/benchmarks.md reports."""
 
     pods: int = 10
     fifties: int = 5

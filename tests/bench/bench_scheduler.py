@@ -1,4 +1,6 @@
-"""How fast the scheduler decides, as JSON: ``python tests/bench/bench_scheduler.py [--nodes 5000] [--output FILE]``.
+"""Measure how fast the scheduler decides, as JSON.
+
+Run ``python tests/bench/bench_scheduler.py [--nodes 5000] [--output FILE]``.
 
 Measures ``schedule`` alone (no store, no commit) on one core: pods in 1 family, in 100 (also such as want to be on
 other nodes than their like), and all unique, on 5,000 nodes; one pod on 50 nodes; and beside them, in the same run, the

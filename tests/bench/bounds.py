@@ -1,4 +1,4 @@
-"""What a full store costs: ``python -m tests.bench.bounds [--output FILE] [--objects N]``.
+"""Measure what a full store costs: ``python -m tests.bench.bounds [--output FILE] [--objects N]``.
 
 Real master processes with TLS and fsync on the loopback of a namespace, 100,000 objects each. Start-up, the longest
 time for which a master's loop stood still (a ticker inside asks to be woken each millisecond) while snapshots are made,
@@ -65,7 +65,7 @@ class Folders:
 
 
 def size_bytes(folder: Path) -> int:
-    """On the disk: holes do not count, a reserve does not belong to the log."""
+    """Return the size on the disk: holes do not count, and a reserve does not belong to the log."""
     total = 0
     for path in folder.iterdir():
         try:
@@ -197,7 +197,7 @@ def _of_all(run: dict[str, Any]) -> list[dict[str, float]]:
 
 
 def small_store(folder: Path, objects: int = 200) -> Figure:
-    """What the log of a small store takes when the same objects are written again and again."""
+    """Measure what the log of a small store takes when the same objects are written again and again."""
     with masters(folder) as cluster:
         cluster.start()
         leader = cluster.leader()

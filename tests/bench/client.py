@@ -28,11 +28,11 @@ MERGE = "application/merge-patch+json"
 
 
 class TooLate(Exception):
-    """What was waited for did not come."""
+    """Signal that what was waited for did not come."""
 
 
 class Way:
-    """How to reach masters: as the administrator of ``kubeconfig``, with sockets made ``inside`` the lab's network."""
+    """Reach masters as the administrator of ``kubeconfig``, with sockets made ``inside`` the lab's network."""
 
     def __init__(self, inside: Inside, kubeconfig: Path) -> None:
         self._inside = inside

@@ -32,7 +32,7 @@ _CLIENT_TIMEOUT_SECONDS = 0.5  # a proposal that went to a dead leader is never 
 
 
 def measure(writers: tuple[int, ...], seconds: float, kills: int, idle_seconds: float) -> dict[str, Series]:
-    """By name: ``writes N``, ``killed``, ``memory``, ``cpu``."""
+    """Measure etcd and return the series by name: ``writes N``, ``killed``, ``memory``, ``cpu``."""
     with Lab(hosts=NAMES) as lab, Inside(lab.segment) as inside:
         members = _Members(lab, inside)
         members.start()

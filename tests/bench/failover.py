@@ -130,7 +130,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
 
 
 class _Pods:
-    """Those of one app, as a watch has told them."""
+    """Track the pods of one app, as a watch has reported them."""
 
     def __init__(self, app: str) -> None:
         self._app = app

@@ -1,4 +1,4 @@
-"""What a benchmark hands back, and how it is written as JSON and as a table. Pure.
+"""Define what a benchmark hands back, and how it is written as JSON and as a table. The module is pure.
 
 A figure holds every value that was measured; median, smallest and largest follow from them. What it is compared with
 was measured in the same run (``peer`` is another program that does the same, ``beside`` is anything else) or is

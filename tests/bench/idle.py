@@ -1,4 +1,6 @@
-"""What an idle cluster costs: memory and processor time of every master and worker, a few pods running, nobody asking.
+"""Measure what an idle cluster costs: memory and processor time of every master and worker.
+
+A few pods are running, and nobody sends requests.
 
 Program text that the processes share is counted once in all (PSS), as it was for the peers. The worker's Podman
 service is a child of the worker; it is told apart and together.

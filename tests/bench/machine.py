@@ -66,12 +66,15 @@ def cpu_seconds(pid: int) -> float:
 
 
 def own_cpu_seconds(pid: int) -> float:
-    """Of the process alone, to the microsecond: its POSIX clock, which Linux numbers after the pid."""
+    """Return the processor time of the process alone, to the microsecond.
+
+    It is read from its POSIX clock, which Linux numbers after the pid.
+    """
     return time.clock_gettime(~pid << 3 | 2)
 
 
 def host_cpu_seconds(host: Host) -> float:
-    """Of everything that ran in a host of a lab since it was switched on, however it ended."""
+    """Return the processor time of all that ran in a lab's host since it was switched on, however it ended."""
     folder = f"{host.netns.removesuffix(f'-{host.name}')}/{host.name}"
     if cgroups.is_unified():
         stat = dict(line.split() for line in _read(f"{cgroups.ROOT}/{folder}/cpu.stat").splitlines())
@@ -82,7 +85,7 @@ def host_cpu_seconds(host: Host) -> float:
 def cpu_percent(
     pids: Mapping[str, int], seconds: float, wait: Callable[[float], None] = time.sleep
 ) -> dict[str, float]:
-    """Of one core, while ``wait`` passes the time."""
+    """Return each process's use in percent of one core, while ``wait`` passes the time."""
     began = time.monotonic()
     before = {name: cpu_seconds(pid) for name, pid in pids.items()}
     wait(seconds)
@@ -92,7 +95,7 @@ def cpu_percent(
 
 
 def children(pid: int) -> list[int]:
-    """Of every thread: who starts a process in a worker thread is its parent all the same."""
+    """Return the children of every thread, since a process started from a worker thread is a child, too."""
     tasks = Path(f"/proc/{pid}/task").iterdir()
     return [int(word) for task in tasks for word in (task / "children").read_text().split()]
 

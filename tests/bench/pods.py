@@ -52,7 +52,7 @@ def one(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def shown(cluster: Cluster, repetitions: int) -> list[Figure]:
-    """What a short command costs a person's host, in turns with kubectl's."""
+    """Measure what a short command costs a person's host, in turns with kubectl's."""
 
     def processor_seconds(command: Callable[..., str]) -> float:
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -134,7 +134,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
 
 
 def until_running(watch: Watch, count: int, seconds: float = 120) -> float:
-    """When (monotonic) the last of so many pods was seen Running."""
+    """Return when (monotonic) the last of so many pods was seen Running."""
     running: set[str] = set()
 
     def all_running(kind: str, pod: dict[str, Any]) -> bool:

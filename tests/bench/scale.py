@@ -90,7 +90,7 @@ def _memory(cluster: Cluster) -> Figure:
 
 
 def _listed(ask: Requests) -> Figure:
-    """From the request's first byte to the answer's last, over a kept connection."""
+    """Measure the time from the request's first byte to the answer's last, over a kept connection."""
     taken, size = [], 0
     for _ in range(30):
         began = time.monotonic()

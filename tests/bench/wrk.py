@@ -51,7 +51,7 @@ class Answered:
 
 
 def run(lab: Lab, load: Load, connections: int, seconds: float) -> Answered:
-    """From the lab's segment, one thread."""
+    """Run wrk from the lab's segment, with one thread."""
     script = lab.folder / "wrk.lua"
     script.write_text(_script(load, connections))
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:g}s", "--timeout", "10s", "-s", str(script), load.url]

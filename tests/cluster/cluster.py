@@ -88,7 +88,7 @@ class Cluster:
         self._join(self.lab[name], _JOIN_LINE.findall(line)[0])
 
     def start_master(self, name: str) -> None:
-        """On a host that was set up before."""
+        """Start the master on a host that was set up before."""
         self._start(name, "master")
 
     def start_worker(self, name: str) -> None:
@@ -101,13 +101,13 @@ class Cluster:
         process.wait(timeout=10)
 
     def stop(self, name: str, role: str) -> None:
-        """In order, as before an upgrade."""
+        """Stop the role gracefully, as before an upgrade."""
         process = self.processes.pop(f"{name}-{role}")
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=30) == 0
 
     def mend(self) -> None:
-        """Whatever was done to it: every host on, no cable cut, every role running, all nodes ready."""
+        """Undo whatever was done to the cluster: every host on, no cable cut, every role running, all nodes ready."""
         self.lab.heal()
         for host, role in [(host, "master") for host in self.masters] + [(host, "worker") for host in self.workers]:
             if not host.is_on:
@@ -121,7 +121,7 @@ class Cluster:
         self.wait_nodes()
 
     def wait_masters(self) -> None:
-        """Until each follows the same leader and is connected to all."""
+        """Wait until each master follows the same leader and is connected to all."""
         until(
             "all masters are connected and agree on a leader",
             lambda: [self.api.at(master.ip).get("/orchestr8/v1/status") for master in self.masters],
@@ -133,7 +133,7 @@ class Cluster:
         )
 
     def wait_nodes(self) -> None:
-        """Until all workers, and nobody else, are ready nodes."""
+        """Wait until all workers, and nobody else, are ready nodes."""
         names = {host.name for host in self.workers}
         until(
             "all workers are ready nodes",
@@ -156,7 +156,7 @@ class Cluster:
         return self._client(KUBECTL, *arguments, check=check, timeout_seconds=timeout_seconds)
 
     def status(self) -> dict[str, Any]:
-        """As the master that answers knows it; also without a quorum."""
+        """Return the status as the answering master knows it, even without a quorum."""
         return self.api.get("/orchestr8/v1/status")
 
     def logs(self, lines: int = 40) -> str:

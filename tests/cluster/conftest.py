@@ -25,7 +25,7 @@ def lab_of(machine_unchanged: None) -> MakeLab:
 
 @pytest.fixture(scope="session")
 def session_lab_of() -> MakeLab:
-    """As ``lab_of``, for fixtures that several tests share."""
+    """Make labs as ``lab_of`` does, for fixtures that several tests share."""
     return _lab_without_trace
 
 

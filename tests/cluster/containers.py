@@ -1,4 +1,4 @@
-"""What runs on a worker, as its own Podman and kernel tell it, without any of our code."""
+"""Report what runs on a worker, as its own Podman and kernel tell it, without any of our code."""
 
 from __future__ import annotations
 
@@ -50,12 +50,12 @@ def kill(host: Host, container: Container) -> None:
 
 
 def memory_limit(host: Host, container: Container) -> int:
-    """In bytes, as the kernel enforces it."""
+    """Return the limit in bytes, as the kernel enforces it."""
     return int(_control(host, container, "memory", "memory.limit_in_bytes", "memory.max"))
 
 
 def cpu_limit(host: Host, container: Container) -> float:
-    """In processors, as the kernel enforces it; its period is the default of 0.1 s."""
+    """Return the limit in processors, as the kernel enforces it; its period is the default of 0.1 s."""
     return int(_control(host, container, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0]) / 100_000
 
 
@@ -70,13 +70,16 @@ def _control(host: Host, container: Container, v1_controller: str, v1_name: str,
 
 
 def podman_events(host: Host) -> list[dict[str, Any]]:
-    """What happened to containers, oldest first: ``Status`` start, died, remove ...; ``timeNano``, ``Attributes``."""
+    """Return what happened to containers, oldest first.
+
+    Each event has a ``Status`` (start, died, remove ...), ``timeNano`` and ``Attributes``.
+    """
     result = host.run(["podman", "events", "--stream=false", "--since=1h", "--format=json", "--filter=type=container"])
     return [json.loads(line) for line in result.stdout.splitlines()]
 
 
 def podman_service_pid(host: Host) -> int:
-    """As seen from outside the host."""
+    """Return the pid as seen from outside the host."""
     for pid in host.processes():
         try:
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")

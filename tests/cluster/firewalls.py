@@ -18,7 +18,7 @@ UFW = (
 
 @contextmanager
 def rules(hosts: Sequence[Host], *lines: str, command: str = "iptables") -> Iterator[None]:
-    """What somebody else has set on each host; gone afterwards, as after his restart."""
+    """Set somebody else's rules on each host, and remove them afterwards, as a restart of that firewall would."""
     for host in hosts:
         for line in lines:
             host.run([command, *line.split()])

@@ -28,7 +28,7 @@ class Space:
     # -- objects ------------------------------------------------------------------------------------
 
     def path(self, kind: str, name: str = "", subresource: str = "") -> str:
-        """Of a kind's list in this namespace, or of one object in it."""
+        """Return the path of a kind's list in this namespace, or of one object in it."""
         kind_info = by_name(kind)
         root = f"/apis/{kind_info.group}/{kind_info.version}" if kind_info.group else f"/api/{kind_info.version}"
         parts = [root, "namespaces", self.name, kind_info.plural, name, subresource]
@@ -78,7 +78,7 @@ class Space:
         return self.when("Pod", name, what, holds, seconds=seconds)
 
     def live_pods(self, app: str, count: int, *, seconds: float = 60) -> list[Object]:
-        """As soon as so many pods with this label are live and there are no others with it."""
+        """Return the pods with this label as soon as ``count`` of them are live and there are no others."""
         return until(
             f"{count} live pods of {app} and no others",
             lambda: self.pods(app),

@@ -49,12 +49,14 @@ class Stranger:
         return TlsIdentity(self.authority().certificate_pem, signed, ca.key_to_pem(key))
 
     def say(self, port: int, data: bytes, identity: TlsIdentity | None = None, *, leave: bool = False) -> bytes:
-        """Over TLS: sends ``data`` in one go and reads to the end, or leaves at once. Raises OSError (of which
-        ssl.SSLError is one) where the handshake fails."""
+        """Send ``data`` over TLS in one go and read to the end, or leave at once.
+
+        Raise OSError (of which ssl.SSLError is one) where the handshake fails.
+        """
         return self._cluster.inside(self._say, port, data, identity, (lambda _: True) if leave else _never)
 
     def say_plainly(self, port: int, data: bytes) -> bytes:
-        """Over TCP alone."""
+        """Send ``data`` over plain TCP and return the answer."""
 
         def say() -> bytes:
             with socket.create_connection((self.master.ip, port), timeout=_PATIENCE_SECONDS) as tcp:
@@ -88,7 +90,7 @@ class Stranger:
 
 
 def _exchange(stream: socket.socket, data: bytes, enough: Enough) -> bytes:
-    """What came back. A server that hangs up while it is still being sent to has answered before."""
+    """Return what came back. A server that hangs up while it is still being sent to has answered before."""
     received = b""
     with contextlib.suppress(OSError):
         stream.sendall(data)

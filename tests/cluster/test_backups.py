@@ -142,7 +142,7 @@ def begin_anew(cluster: Cluster, file: str, *options: str) -> dict[str, str]:
 
 
 def wait_voters(cluster: Cluster) -> None:
-    """Until all masters are connected and vote: each has all that the leader has."""
+    """Wait until all masters are connected and vote: each has all that the leader has."""
     cluster.wait_masters()
     until(
         "all masters vote",

@@ -33,7 +33,10 @@ def rested(shared_cluster: Cluster) -> None:
 
 @pytest.fixture
 def stranger(rested: None, cluster: Cluster) -> Iterator[Stranger]:
-    """Whatever it does, the state stays as it was, no master and no worker ends, and no error was a bug."""
+    """Yield a stranger, and check afterwards that it did no harm.
+
+    Whatever it does, the state stays as it was, no master and no worker ends, and no error was a bug.
+    """
     before = settled(cluster)
     yield Stranger(cluster)
     assert settled(cluster) == before

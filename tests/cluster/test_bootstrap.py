@@ -1,4 +1,4 @@
-"""From two empty lines of set-up to a Service that answers: what stands after the bootstrap, seen by every client."""
+"""Test what every client sees after the bootstrap, from two empty lines of set-up to a Service that answers."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def test_the_example_with_numbers_claims_and_a_policy(cluster: Cluster, here: Sp
     assert f"Address: {first['status']['podIP']}" in output
 
     def answer(who: str) -> str:
-        """From the pod's network; a static busybox has no client that works."""
+        """Ask from the pod's network; a static busybox has no client that works."""
         asking = here.get("Pod", who)
         host = cluster.lab[asking["spec"]["nodeName"]]
         inside = ["nsenter", "--target", str(containers.only(host, asking).pid), "--net", "--"]

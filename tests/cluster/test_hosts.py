@@ -26,7 +26,7 @@ def here(cluster: Cluster) -> Iterator[Space]:
 
 @contextmanager
 def another_address(host: Host, address: str) -> Iterator[str]:
-    """As DHCP does it: the old one goes first."""
+    """Change the host's address as DHCP does: the old one goes first."""
     _replace(host, host.ip, address)
     try:
         yield address

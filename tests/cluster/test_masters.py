@@ -202,7 +202,7 @@ def test_an_outage_of_all_masters_makes_no_healthy_node_look_dead(cluster: Clust
 
 
 def _leader_of(api: Api) -> str:
-    """As this master sees it; "" without a quorum."""
+    """Return the leader as this master sees it, or "" without a quorum."""
     status = api.get("/orchestr8/v1/status")
     return str(status["leader"] or "") if status["quorum"] else ""
 
@@ -216,6 +216,6 @@ def _answers(cluster: Cluster) -> bool:
 
 
 def _ready_since(node: dict[str, Any]) -> str:
-    """When it became ready, or the complaint that it is not."""
+    """Return when the node became ready, or the complaint that it is not."""
     (ready,) = [each for each in node["status"]["conditions"] if each["type"] == "Ready"]
     return str(ready["lastTransitionTime"]) if is_ready(node) else f"not ready: {ready}"

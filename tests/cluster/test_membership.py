@@ -35,7 +35,7 @@ def grown(session_lab_of: MakeLab) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def container_id(grown: Cluster) -> str:
-    """Of the pod that runs all through."""
+    """Return the container id of the pod that runs all through."""
     space = Space(grown.api, "default")
     space.create(pod("p"))
     return _container(space.pod_when("p", "runs", lambda pod: pod["status"].get("phase") == "Running"))
@@ -43,7 +43,7 @@ def container_id(grown: Cluster) -> str:
 
 @pytest.fixture
 def cluster(grown: Cluster, container_id: str) -> Iterator[Cluster]:
-    """With every voter there; the pod is the same afterwards, and a write goes through."""
+    """Yield the cluster with every voter there; check afterwards that the pod is the same and a write goes through."""
     healthy(grown)
     yield grown
     now = healthy(grown)
@@ -209,7 +209,7 @@ def _argv(cluster: Cluster, *words: str) -> list[str]:
 
 
 def _status_at(cluster: Cluster, ip: str) -> str:
-    """What the master at this address alone says."""
+    """Return what the master at this address alone says."""
     status = cluster.api.at(ip).get("/orchestr8/v1/status")
     return "".join(f"warning: {each}\n" for each in status["warnings"])
 

@@ -28,7 +28,7 @@ def here(cluster: Cluster) -> Iterator[Space]:
 
 @pytest.fixture
 def settings(cluster: Cluster) -> Iterator[None]:
-    """As no operator ever set them at the end, and nothing left of what was."""
+    """Reset the settings at the end, as if no operator had ever set them, and leave nothing of their effects."""
     yield
     put(cluster, {"encrypt": "none"})
     condition_when(cluster, "NetworkUnavailable", "False")
@@ -56,7 +56,7 @@ def put(cluster: Cluster, network: dict[str, Any]) -> None:
 
 
 def condition_when(cluster: Cluster, kind: str, status: str, *nodes: str, seconds: float = 40) -> list[dict[str, Any]]:
-    """Of all nodes, or of those named, as soon as it is so."""
+    """Return the condition of all nodes, or of those named, as soon as it has this status."""
 
     def look() -> list[dict[str, Any]]:
         return [

@@ -1,4 +1,7 @@
-"""What a container is given: image, environment, volumes, limits, a network with its neighbours; how it is reached."""
+"""Test what a container is given and how it is reached.
+
+It is given an image, an environment, volumes, limits and a network with its neighbours.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def secret(name: str, **data: str) -> Object:
 
 
 def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
-    """What a pod that runs to its end printed, line by line."""
+    """Return what a pod that runs to its end printed, line by line."""
     done = here.pod_when(name, "has ended", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
@@ -41,7 +44,7 @@ def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
 
 
 def last_end(pod: Object) -> Object:
-    """How the container before the present one ended; {} if there was none."""
+    """Return how the container before the present one ended; {} if there was none."""
     terminated: Object = pod["status"]["containerStatuses"][0].get("lastState", {}).get("terminated", {})
     return terminated
 
@@ -86,7 +89,7 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
 
 def test_no_disk_tells_a_secret_before_and_after_the_keys_are_renewed(cluster: Cluster, here: Space) -> None:
     def files_with_secret() -> dict[str, str]:
-        """Where the Secret's value is in the clear, or as the API writes it."""
+        """Return where the Secret's value is in the clear, or as the API writes it."""
         state = "/var/lib/orchestr8/master/raft", "/var/lib/orchestr8/worker/assignments"
         search = ["grep", "-rlE", "hunter2|aHVudGVyMg", *state]
         return {host.name: host.run(search, check=False).stdout for host in (*cluster.masters, *cluster.workers)}

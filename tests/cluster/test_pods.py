@@ -1,4 +1,4 @@
-"""What becomes of a pod's containers: ends, restarts, probes, hooks and signals, each as Kubernetes defines it."""
+"""Test what becomes of a pod's containers: ends, restarts, probes, hooks and signals, each as Kubernetes defines it."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ def ended(pod: Object) -> bool:
 
 
 def status_of(pod: Object, name: str = "main") -> dict[str, Any]:
-    """Of the container of this name; before the node has said anything of it, as if it had never run."""
+    """Return the named container's status; until the node reports one, that of a container that never ran."""
     statuses: list[dict[str, Any]] = pod["status"].get("containerStatuses", [])
     return next((each for each in statuses if each["name"] == name), {"restartCount": 0, "state": {}})
 
 
 def last_end(pod: Object) -> dict[str, Any]:
-    """How the container before the present one ended; {} if there was none."""
+    """Return how the container before the present one ended; {} if there was none."""
     terminated: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
     return terminated
 

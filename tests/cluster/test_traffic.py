@@ -186,5 +186,5 @@ def test_a_killed_process_runs_again_and_only_that_pod_restarts(cluster: Cluster
 
 
 def _service_rules(ruleset: str) -> str:
-    """Only the lines that lead somewhere: a pod's own address is elsewhere in the table as well."""
+    """Return only the lines that lead somewhere: a pod's own address is elsewhere in the table as well."""
     return "\n".join(line for line in ruleset.splitlines() if "dnat" in line)

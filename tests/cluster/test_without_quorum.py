@@ -1,4 +1,4 @@
-"""Without a quorum: what still answers says how old it is, what does not says why and what to do, for every client."""
+"""Test every client without a quorum. What still answers says how old it is; what does not says why and what to do."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Survivor:
     lost: list[str]
 
     def ask(self, program: str, *words: str) -> subprocess.CompletedProcess[str]:
-        """As the administrator, from the segment."""
+        """Run the program as the administrator, from the segment."""
         home = self.cluster.lab.folder / "client"
         argv = ["env", f"KUBECONFIG={self.cluster.kubeconfig}", f"HOME={home}", program, *words]
         if program == KUBECTL:  # which knows one server only
@@ -36,7 +36,7 @@ class Survivor:
         return subprocess.run(command, capture_output=True, text=True, timeout=30)
 
     def run(self, program: str, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        """As ``ask``; fails the test when the exit code is not ``code``."""
+        """Run the program as ``ask`` does, and fail the test when the exit code is not ``code``."""
         done = self.ask(program, *words)
         transcript = f"{' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
         assert done.returncode == code, transcript

@@ -193,7 +193,7 @@ def test_a_worker_that_starts_without_podman_says_so_itself_and_finds_its_pods_l
 
 @contextmanager
 def broken_podman(host: Host) -> Iterator[None]:
-    """Whoever starts podman on this host alone gets a program that fails."""
+    """Replace podman, on this host alone, with a program that fails."""
     host.run(["mount", "--bind", "/bin/false", "/usr/bin/podman"])
     try:
         yield

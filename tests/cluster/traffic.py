@@ -29,7 +29,7 @@ _PERIOD_SECONDS = 0.05
 
 @dataclass
 class Seen:
-    """As the program prints it; filled at the end of the block. ``answered``: by which pod, how often."""
+    """Hold what the program prints, filled in at the end of the block. ``answered`` counts the answers of each pod."""
 
     sent: int = 0
     failed: list[str] = field(default_factory=list)

@@ -24,7 +24,7 @@ class Watcher:
         self._thread.start()
 
     def names(self) -> list[str]:
-        """Of the objects, in the order in which their events came."""
+        """Return the names of the objects, in the order in which their events came."""
         return [event["object"]["metadata"]["name"] for event in self.events if event["type"] != "BOOKMARK"]
 
     def revisions(self) -> list[int]:
@@ -47,7 +47,7 @@ class Watcher:
 
 @contextmanager
 def watching(api: Api, master: Host, path: str) -> Iterator[Watcher]:
-    """From now on, everything at ``path``, a list's path."""
+    """Watch everything at ``path``, a list's path, from now on."""
     revision = api.get(path)["metadata"]["resourceVersion"]
     watcher = Watcher(api, master, path, revision)
     try:

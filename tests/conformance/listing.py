@@ -36,9 +36,11 @@ def behaviours() -> list[Behaviour]:
 
 
 def proofs() -> dict[str, list[str]]:
-    """For each behaviour that tests name these tests, as "PATH::NAME". Read from the source: a mark
-    (``pytest.mark.conformance``, or ``conformance`` for short) stands among the decorators of its test, also where it
-    is for some of the test's parameters only."""
+    """Return the tests that name each behaviour, as "PATH::NAME".
+
+    They are read from the source: a mark (``pytest.mark.conformance``, or ``conformance`` for short) stands among the
+    decorators of its test, also where it is for some of the test's parameters only.
+    """
     tests_by_behaviour: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         text = path.read_text()

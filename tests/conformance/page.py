@@ -51,7 +51,7 @@ def text(outcomes: Outcomes) -> str:
 
 
 def outcomes_on(page: str) -> dict[tuple[str, str], str]:
-    """What a page says of its tests."""
+    """Return what a page says of its tests."""
     return {
         (row["name"], f"{test['path']}::{test['name']}"): test["own"] or row["outcome"]
         for row in _ROW.finditer(page)
@@ -60,7 +60,7 @@ def outcomes_on(page: str) -> dict[tuple[str, str], str]:
 
 
 def worst(outcomes: list[str]) -> str:
-    """What several tests of one behaviour say together: the first failure, else whether all have run and passed."""
+    """Combine the outcomes of one behaviour's tests: the first failure, else whether all have run and passed."""
     failed = next((outcome for outcome in outcomes if outcome not in (PASS, NOT_RUN)), None)
     return failed or (PASS if outcomes and NOT_RUN not in outcomes else NOT_RUN)
 

@@ -1,4 +1,4 @@
-"""What ``--keep`` leaves for the newcomer to play with, and how to talk to it from this machine."""
+"""Describe what ``--keep`` leaves for the newcomer to play with, and how to talk to it from this machine."""
 
 from __future__ import annotations
 

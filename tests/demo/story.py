@@ -46,7 +46,7 @@ class Narrator:
 
 
 def tell(cluster: Cluster) -> None:
-    """From hosts that are on to a cluster whose pods survive what is done to them."""
+    """Tell the story, from hosts that are on to a cluster whose pods survive what is done to them."""
     narrator = Narrator()
     build(cluster, narrator)
     run_workload(cluster, narrator)
@@ -187,7 +187,7 @@ def ask(host: Host, address: str) -> str:
 
 
 def pulls(api: Api) -> list[str]:
-    """What the nodes say about the image they fetched from the registry."""
+    """Return what the nodes say about the image they fetched from the registry."""
     events = api.items("/api/v1/namespaces/default/events")
     pulled = {(event["source"].get("host", ""), event["message"]) for event in events if event["reason"] == "Pulled"}
     return [f"{node}: {message}" for node, message in sorted(pulled) if message.startswith("Successfully pulled")]

@@ -1,4 +1,4 @@
-"""What a newcomer types first: the demo tells its whole story, stays up if asked, and leaves nothing."""
+"""Test what a newcomer types first: the demo tells its whole story, stays up if asked, and leaves nothing."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture(scope="session")
 def root_of() -> Callable[[str], Path]:
-    """By release."""
+    """Return a function that gives the installed root of a Debian release."""
     return debian.installed
 
 

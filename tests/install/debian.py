@@ -47,7 +47,7 @@ def begin() -> dict[str, Future[Path]]:
 
 
 def own_release() -> str:
-    """Of the machine that the tests run on."""
+    """Return the Debian release of the machine that the tests run on."""
     lines = Path("/etc/os-release").read_text().replace('"', "").splitlines()
     return dict(line.split("=", 1) for line in lines if "=" in line)["VERSION_CODENAME"]
 
@@ -99,7 +99,7 @@ def _run(command: list[str], environment: dict[str, str] | None = None) -> None:
 
 
 def _sources(release: str) -> list[str]:
-    """Where this machine gets Debian's packages from, for another release."""
+    """Return where this machine gets Debian's packages from, for another release."""
     form = "deb $(REPO_URI) $(CODENAME) $(COMPONENT)"
     words = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]
     output = subprocess.run(words, check=True, capture_output=True, text=True).stdout

@@ -59,11 +59,11 @@ class Machine:
         return self._host.run(command, check=check, input=input, timeout_seconds=timeout_seconds)
 
     def type(self, line: str) -> str:
-        """What the line prints, typed by root in a shell."""
+        """Type the line as root in a shell and return what it prints."""
         return self.text("bash", "-c", f"cd; {line}")
 
     def begin(self, line: str) -> HostProcess:
-        """As ``type``, in a terminal of its own: what it prints comes through the pipe ``stdout``."""
+        """Start the line as ``type`` does, in a terminal of its own; its output comes through the pipe ``stdout``."""
         command = ["podman", "exec", _CONTAINER, "bash", "-c", f"cd; {line}"]
         return self._host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
@@ -74,7 +74,7 @@ class Machine:
         return self.run(*argv).stdout.strip()
 
     def signal(self, name: str, pid: str) -> None:
-        """By the shell's own kill, the only one on a bare host."""
+        """Send the signal with the shell's own kill, the only one on a bare host."""
         self.run("sh", "-c", f"kill {name} {pid}")
 
     def write(self, path: str, text: str, mode: str = "644") -> None:
@@ -82,7 +82,7 @@ class Machine:
         self.run("sh", "-c", script, "sh", path, mode, input=text)
 
     def shown(self, unit: str, *properties: str) -> dict[str, str]:
-        """What ``systemctl show`` says of the unit."""
+        """Return what ``systemctl show`` says of the unit."""
         lines = self.text("systemctl", "show", unit, f"--property={','.join(properties)}").splitlines()
         return dict(line.split("=", 1) for line in lines)
 

@@ -18,5 +18,5 @@ def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
 
 
 def install() -> list[str]:
-    """What every host needs; the last line of its block runs the program already."""
+    """Return the commands that every host needs; the last line of their block runs the program already."""
     return blocks("One host")[0][:-1]

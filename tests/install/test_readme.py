@@ -46,7 +46,7 @@ def test_the_lines_of_the_readme_work_as_typed(release: str, root_of: Callable[[
 
 
 def one_host(host: Machine) -> None:
-    """To an application that answers, and back: its pods outlive `^C`, and nothing is left when they are to go."""
+    """Go to an application that answers, and back. Its pods outlive `^C`, and nothing is left when they are to go."""
     before = traces(host)
     first, then = readme.blocks("One host")
     with host.begin(first[-1]) as running:
@@ -92,7 +92,7 @@ def add_worker(master: Machine, host: Machine) -> None:
 
 
 def a_worker_goes_for_good_and_its_name_is_free(hosts: dict[str, Machine], before: set[str]) -> None:
-    """With a pod in which a folder of the host is mounted. Another worker leaves its pod to Podman."""
+    """Remove a worker with a pod that mounts a folder of the host. Another worker leaves its pod to Podman."""
     master, worker = hosts["m1"], hosts["w2"]
     for name in WORKERS:
         hosts[name].write("/srv/data/kept", "by its owner")
@@ -116,7 +116,7 @@ def members(hosts: dict[str, Machine]) -> tuple[tuple[str, ...], tuple[str, ...]
 
 
 def traces(host: Machine) -> set[str]:
-    """Where orchestr8 may leave something on a host."""
+    """List what is in the places where orchestr8 may leave something on a host."""
     looks = (
         *("nft list tables", "ip -o link show type veth", "ip -o link show type vxlan", "ip -o address show dev lo"),
         *("ip rule", "ip route show table all", "podman pod ls -q", "podman images -q", "getent passwd orchestr8"),

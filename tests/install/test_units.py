@@ -235,8 +235,10 @@ def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
 
 
 def test_a_unit_hears_whether_it_is_stopped_alone_or_with_its_host(machine: Machine) -> None:
-    """By this a worker knows whether its pods are to be stopped (worker/lifecycle.py). The machine is off
-    afterwards."""
+    """Check how a worker knows whether its pods are to be stopped (worker/lifecycle.py).
+
+    The machine is off afterwards.
+    """
     says = "systemctl is-system-running >/var/heard; grep -q stopping /var/heard && sleep 60"
     unit = f"[Service]\nType=exec\nExecStart=/bin/sleep infinity\nExecStop=-/bin/sh -c '{says}'\nTimeoutStopSec=90\n"
     machine.write("/etc/systemd/system/hears.service", unit)

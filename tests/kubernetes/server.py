@@ -94,7 +94,10 @@ class Server:
         until("kube-apiserver is ready", lambda: self._is_ready(api), holds=bool, seconds=60, step=0.1)
 
     def _is_ready(self, api: Api) -> bool:
-        """Whether pods can be made, too: what a controller does for a new namespace is done here for ``default``."""
+        """Tell whether the server is ready and pods can be made, too.
+
+        What a controller does for a new namespace is done here for ``default``.
+        """
         for program, process in zip(("etcd", PROGRAM.name), self._processes, strict=True):
             if process.poll() is not None:
                 said = (self._folder / f"{program}.log").read_text(errors="replace")[-2000:]

@@ -23,7 +23,7 @@ def test_each_behaviour_has_a_test_or_a_reason_why_not() -> None:
 
 
 def test_the_page_is_what_would_be_written_today() -> None:
-    """With "not run" beside a test that was added or renamed since it was last run for the page."""
+    """Expect "not run" beside a test that was added or renamed since it was last run for the page."""
     page = PAGE.read_text()
     assert page == text(outcomes_on(page)), "run `make conformance`, with ONLY=PATH for the tests that changed"
 

@@ -1,4 +1,4 @@
-"""What users install: bounded by pyproject.toml, and on request exactly what the tests ran with."""
+"""Test that what users install is bounded by pyproject.toml, and on request exactly what the tests ran with."""
 
 from __future__ import annotations
 

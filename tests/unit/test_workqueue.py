@@ -1,4 +1,4 @@
-"""Whatever is asked while work is under way is still due when it ends."""
+"""Test that whatever is asked while work is under way is still due when it ends."""
 
 from __future__ import annotations
 

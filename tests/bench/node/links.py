@@ -1,4 +1,4 @@
-"""How long a pod's network set-up takes: link, address and routes into a namespace, without Podman around it.
+"""Measure how long a pod's network set-up takes: link, address and routes into a namespace, without Podman around it.
 
 Beside it what Podman's own bridge adds to the start of the same container.
 """
@@ -75,6 +75,6 @@ def _attached(host: Host) -> tuple[list[float], list[float]]:
 
 
 def _inner_pid(pid: int) -> int:
-    """As the node itself sees it."""
+    """Return the pid as the node itself sees it."""
     with open(f"/proc/{pid}/status") as status:
         return int(next(line for line in status if line.startswith("NSpid:")).split()[-1])

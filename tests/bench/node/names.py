@@ -1,4 +1,6 @@
-"""How fast a node answers names: questions from a pod's namespace to its node's DNS, which knows 1,000 Services.
+"""Measure how fast a node answers names.
+
+Questions go from a pod's namespace to its node's DNS, which knows 1,000 Services.
 
 One after the other, each of another name than before (answers are made) and the same again (answers are ready); 16 at a
 time; and, beside them, a program that only sends each datagram back, over the same link.

@@ -1,4 +1,4 @@
-"""What runs in the host for names.py: ``serve`` the cluster's DNS, ``echo`` datagrams, or be the ``client``."""
+"""Run in the host for names.py: ``serve`` the cluster's DNS, ``echo`` datagrams, or be the ``client``."""
 
 from __future__ import annotations
 

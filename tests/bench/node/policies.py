@@ -1,4 +1,4 @@
-"""How long a change of network policies takes in the kernel of one node: from Policies to ``in force``.
+"""Measure how long a change of network policies takes in the kernel of one node: from Policies to ``in force``.
 
 110 pods under ten policies that let in 1,000 pods: loaded whole, one peer more, one pod more, and nothing changed.
 """

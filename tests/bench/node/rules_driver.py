@@ -136,8 +136,11 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
 
 
 def _milliseconds(answers: list[tuple[float, str]], handed: float, end: float, name: str) -> float:
-    """Until the first connection began of those that went to the new endpoint, and none after them to the old one
-    before ``end``; one that came even later counts as late as it was."""
+    """Return the time until connections go to the new endpoint for good.
+
+    It runs until the first connection began of those that went to the new endpoint, and none after them to the old one
+    before ``end``; one that came even later counts as late as it was.
+    """
     times = [at for at, who in answers if at >= handed and who == name]
     return 1e3 * (max((at for at in times if at < end), default=times[0]) - handed)
 

@@ -38,7 +38,7 @@ _DIRECT = "to the pod directly"
 
 
 def rules(repetitions: int) -> list[Figure]:
-    """From an endpoint's change, handed to the agent's loop, until a packet goes to the new one."""
+    """Measure the time from an endpoint's change, handed to the agent's loop, until a packet goes to the new one."""
     figures = []
     with Lab(hosts=["w1"]) as lab:
         for services in (100, 1_000):
@@ -115,7 +115,7 @@ def _figures(what: str, direct: list[Answered], through: list[Answered]) -> list
 def _pairs(
     client: Pod, ip: str, header: str, repetitions: int, seconds: float
 ) -> tuple[list[Answered], list[Answered]]:
-    """Which of a pair comes first alternates; a short run before all others counts for nothing."""
+    """Measure in pairs and alternate which comes first; a short run before all others counts for nothing."""
     urls = [f"http://{ip}:{_DIRECT_PORT}/", f"http://{_WEB}/"]
     runs: dict[str, list[Answered]] = {url: [] for url in urls}
     _wrk(client, urls[0], header, 1)

@@ -1,4 +1,4 @@
-"""What is run: the mix of issue and page, as data. Pure."""
+"""Describe the mix of loads that is run for the page, as data. The module is pure."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def writes() -> list[Cell]:
 
 
 def on_disk() -> list[Cell]:
-    """What encryption on the disk costs a write."""
+    """Return the cells that measure what encryption on the disk costs a write."""
     return [Cell(1, 1_024, on_disk=True), Cell(128, 1_024, on_disk=True)]
 
 

@@ -1,4 +1,6 @@
-"""As much of gRPC over HTTP/2 as a load needs (RFC 9113, RFC 7541): unary calls and a stream, many at once. Sans-IO.
+"""Implement as much of gRPC over HTTP/2 as a load needs (RFC 9113, RFC 7541), without I/O.
+
+That is unary calls and a stream, many at once.
 
 A client library for Python spends more on a call than etcd does; this one spends about as much as the client of the
 masters' own protocol, so that both servers meet the same kind of client. The headers of a method are sent once and
@@ -25,7 +27,7 @@ class Http2Failed(OSError):
 
 
 class Http2:
-    """What is to be sent stands in ``out``; ``receive`` gives (stream, message) pairs."""
+    """Collect what is to be sent in ``out``; ``receive`` gives (stream, message) pairs."""
 
     def __init__(self, authority: str, scheme: str) -> None:
         self._scheme = b"\x87" if scheme == "https" else b"\x86"

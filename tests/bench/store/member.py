@@ -55,7 +55,7 @@ class Desk:
         return msgspec.to_builtins(await self._store.proposer.commit_all(params["commands"]))
 
     async def _put(self, _peer: RpcPeer, params: Any) -> Any:
-        """Through whichever master leads; waits for one."""
+        """Propose the commands through whichever master leads, and wait for one if none does."""
         answers = []
         for command in params["commands"]:
             (txn,) = decode_batch(b"\x91" + command)

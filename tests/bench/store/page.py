@@ -57,7 +57,7 @@ def _ratios(document: Mapping[str, Any]) -> str:
 
 
 def _judged(cell: str, cell_ratios: Mapping[str, Sequence[float]]) -> tuple[str, str]:
-    """Only writes have targets."""
+    """Return the cell's target and whether it is met; only writes have targets."""
     if "reads" in cell or "watchers" in cell:
         return "", ""
     p50, p99, rate = (middle_of(cell_ratios[what]) for what in ("p50", "p99", "throughput"))

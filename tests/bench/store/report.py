@@ -1,4 +1,4 @@
-"""From runs to ratios, tables and the page. Pure.
+"""Turn runs into ratios, tables and the page. The module is pure.
 
 A ratio is taken within a round, where both systems met the same minute of the machine; the median of the rounds counts.
 """
@@ -13,7 +13,7 @@ Run = Mapping[str, Any]
 
 
 def ratios(runs: Sequence[Run]) -> dict[str, dict[str, list[float]]]:
-    """By cell: masters over etcd in each round, for throughput, p50 and p99 of writes, CPU, syncs."""
+    """Return each cell's ratios of masters to etcd in each round, for throughput, p50 and p99 of writes, CPU, syncs."""
     by_cell: dict[str, dict[str, list[float]]] = {}
     for cell in dict.fromkeys(run["cell"] for run in runs):
         rounds = sorted({run["round"] for run in runs if run["cell"] == cell})
@@ -36,7 +36,7 @@ _VALUES = {
 
 
 def values(runs: Sequence[Run]) -> dict[str, list[float]]:
-    """By what was measured: the value of each run."""
+    """Return the value of each run, keyed by what was measured."""
     return {what: [_value(run, what) for run in runs] for what in _VALUES}
 
 

@@ -33,7 +33,7 @@ class System(Protocol):
 
 
 class Members:
-    """What both have in common: processes by name, one of which leads."""
+    """Hold what both systems have in common: processes by name, one of which leads."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -73,7 +73,7 @@ class Identities:
 
 
 class Masters(Members):
-    """Not ``encrypted``: what they write to the disk stays in the clear."""
+    """Run the masters; unless ``encrypted`` is set, what they write to the disk stays in the clear."""
 
     def __init__(self, folder: Path, identities: Identities, *, encrypted: bool = True) -> None:
         super().__init__(folder)
@@ -158,7 +158,7 @@ class Etcd(Members):
         return _the_one(self.processes, self._leads, "leads")
 
     def syncs(self) -> int:
-        """Of the write-ahead log and of the database."""
+        """Count the syncs of the write-ahead log and of the database."""
         wanted = ("etcd_disk_wal_fsync_duration_seconds_count", "etcd_disk_backend_commit_duration_seconds_count")
         lines = [line.split() for member in self.processes for line in self._metrics(member).splitlines()]
         return sum(int(float(words[1])) for words in lines if words and words[0] in wanted)

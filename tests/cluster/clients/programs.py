@@ -149,7 +149,7 @@ class Terminal:
 
     @property
     def echoes(self) -> bool:
-        """Whether the terminal itself shows keys, which it does not while a program has it in raw mode."""
+        """Tell whether the terminal itself shows keys, which it does not while a program has it in raw mode."""
         return bool(termios.tcgetattr(self._slave)[3] & termios.ECHO)
 
     def _read_until(self, holds: Callable[[], bool], what: str) -> None:

@@ -81,7 +81,7 @@ class Handler(BaseHTTPRequestHandler):
         self._send(200, b"")
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Only what ``/control/log`` tells."""
+        """Log nothing here; the only log is what ``/control/log`` reports."""
 
     def _answer(self, *, body: bool) -> None:
         if self.path == "/control/log":

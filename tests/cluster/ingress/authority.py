@@ -31,7 +31,7 @@ class Authority:
 def pebble(
     cluster: Cluster, host: Host, authority: ca.Authority, now: dt.datetime, *, names_are: str
 ) -> Iterator[Authority]:
-    """On ``host``; every name it looks up is ``names_are``, port 80, as in real life."""
+    """Run Pebble on ``host``; every name it looks up is ``names_are``, port 80, as in real life."""
     key = ca.new_key()
     chain = certificates.issue(authority, key.public_key(), certificates.master("pebble", [host.ip]), now)
     host.write("/etc/pebble.crt", chain.decode())

@@ -41,7 +41,7 @@ def create(lab_id: str, host: str) -> list[Path]:
 
 
 def settle(lab_id: str, host: str) -> list[Path]:
-    """After the boot: returns the folders that a process must be written to in order to belong to the host.
+    """Return, after the boot, the folders that a process must be written to in order to belong to the host.
 
     v2 hands controllers on only from a folder without processes, so those of the host go to a leaf, ``init``.
     """

@@ -180,7 +180,10 @@ class Host:
     # -- power --------------------------------------------------------------------------------------
 
     def boot(self) -> None:
-        """On (again), on the old disk, with the old address and a new boot id. Cuts at this host are forgotten."""
+        """Switch the host on (again), on the old disk, with the old address and a new boot id.
+
+        Cuts at this host are forgotten.
+        """
         if self.is_on:
             raise LabFailed(f"{self.name} is on already")
         self._segment.connect(self.name, self.netns, self.ip)
@@ -232,7 +235,7 @@ class Host:
         self._init_pid = 0
 
     def _in_upper(self, path: str) -> Path:
-        """Where the host's own version of a file lies."""
+        """Return where the host's own version of a file lies."""
         for part in _OVERLAYS:
             if path.startswith(f"/{part}/"):
                 return self.folder / part / "upper" / Path(path).relative_to(f"/{part}")

@@ -75,7 +75,7 @@ class Lab:
 
     @property
     def folder(self) -> Path:
-        """On a real disk, visible in every host under the same path; gone with the lab."""
+        """Return the lab's folder, which is on a real disk, has the same path in every host and goes with the lab."""
         return self._record.folder
 
     @property
@@ -122,7 +122,7 @@ class Lab:
         self.cut_one_way(b, a)
 
     def join(self, a: str, b: str) -> None:
-        """What was cut, or made lossy, between the two alone is whole again."""
+        """Restore what was cut, or made lossy, between these two hosts alone."""
         for source, target in ((a, b), (b, a)):
             self._nft(target, f"{_chain(source, '')}flush chain {_FAULT_TABLE} from-{source}\n")
 
@@ -135,7 +135,7 @@ class Lab:
         self.fault(target, f"ip saddr {self._hosts[source].ip} tcp flags syn / syn,ack counter drop", source)
 
     def lose(self, source: str, target: str, percent: int) -> None:
-        """So many of the packets from ``source`` to ``target`` are dropped."""
+        """Drop ``percent`` percent of the packets from ``source`` to ``target``."""
         self.fault(target, f"ip saddr {self._hosts[source].ip} numgen random mod 100 < {percent} counter drop", source)
 
     def isolate(self, name: str) -> None:
@@ -148,7 +148,7 @@ class Lab:
         self._nft(target, _chain(source, rule))
 
     def fault_packets(self, target: str) -> int:
-        """How many packets the faults at ``target`` have dropped: 0 means that no fault was really in force."""
+        """Return how many packets the faults at ``target`` have dropped: 0 means that no fault was really in force."""
         self._nft(target, f"table {_FAULT_TABLE}\n")
         netns = f"--net=/run/netns/{self._hosts[target].netns}"
         words = run("nsenter", netns, "nft", "list", "table", *_FAULT_TABLE.split()).split()

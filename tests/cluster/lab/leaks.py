@@ -1,4 +1,4 @@
-"""What a lab left on the machine. Everything of a lab carries its id, so that labs of others do not disturb."""
+"""Find what a lab left on the machine. Everything of a lab carries its id, so that labs of others do not disturb."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def traces(lab_id: str) -> list[str]:
 
 
 def machine_state() -> set[str]:
-    """What in the machine's own (not the labs') network could have been changed by mistake: tables and links."""
+    """Return what in the machine's own (not the labs') network could have been changed by mistake: tables and links."""
     tables = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True).stdout
     links = subprocess.run(["ip", "-j", "link"], capture_output=True, text=True, check=True).stdout
     routes = subprocess.run(["ip", "route", "show", "table", "all"], capture_output=True, text=True, check=True).stdout

@@ -1,4 +1,4 @@
-"""What a lab leaves behind on disk so that somebody else can take it down: ``/var/tmp/o8lab-ID/record.json``.
+"""Record a lab on disk so that somebody else can take it down: ``/var/tmp/o8lab-ID/record.json``.
 
 All names (namespaces, control groups, folder) follow from the lab's id, so the record needs little more than the
 owner. A lab whose owner is dead is taken down by whoever starts the next one, unless it was kept on purpose.
@@ -65,7 +65,7 @@ def create(hosts: tuple[str, ...]) -> Record:
 
 
 def keep(record: Record, name: str) -> None:
-    """From now on only an explicit ``down`` removes the lab."""
+    """Keep the lab: from now on only an explicit ``down`` removes the lab."""
     replace(record, kept_as=name).save()
 
 

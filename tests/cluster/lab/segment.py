@@ -44,7 +44,7 @@ class Segment:
         _ip(netns, "link set lo up", *own)
 
     def silence(self, host: str) -> None:
-        """From now on nothing of the host is heard on the segment."""
+        """Silence the host: from now on nothing of it is heard on the segment."""
         _ip(self.netns, f"link set {self._port(host)} down")
 
     def disconnect(self, host: str, netns: str) -> None:

@@ -1,4 +1,7 @@
-"""What a pod shares with its node, who its processes are and what they may do: each pod says what it sees, and ends."""
+"""Test what a pod shares with its node, who its processes are and what they may do.
+
+Each pod says what it sees, and ends.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +98,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
 
 @pytest.fixture(scope="module")
 def said(shared_cluster: Cluster, here: Space) -> dict[str, str]:
-    """What each pod wrote; all run at once, on one node."""
+    """Return what each pod wrote; all run at once, on one node."""
     host = shared_cluster.workers[0]
     host.write("/var/lib/orchestr8/worker/seccomp/no-mkdir.json", PROFILE)
     for name, (script, own, spec) in PODS.items():
@@ -109,7 +112,7 @@ def said(shared_cluster: Cluster, here: Space) -> dict[str, str]:
 
 
 def status(text: str, field: str) -> str:
-    """From the text of /proc/PID/status."""
+    """Read a field from the text of /proc/PID/status."""
     return next(line.split()[1] for line in text.splitlines() if line.startswith(f"{field}:"))
 
 

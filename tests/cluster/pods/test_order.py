@@ -1,4 +1,7 @@
-"""In which order containers start and stop, and pods that are ended: real processes that write down what they do."""
+"""Test the order in which containers start and stop, and how pods are ended.
+
+The containers are real processes that write down what they do.
+"""
 
 from __future__ import annotations
 

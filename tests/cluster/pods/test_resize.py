@@ -30,7 +30,7 @@ def resize(cluster: Cluster, here: Space, name: str, cpu: str, memory: str) -> N
 
 
 def has(cpu: str, memory: str) -> Any:
-    """For the pod whose container really has so much."""
+    """Return a predicate for a pod whose container really has these resources."""
     return lambda pod: is_ready(pod) and status_of(pod).get("resources") == size(cpu, memory)
 
 

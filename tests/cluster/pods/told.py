@@ -1,4 +1,4 @@
-"""What tests here read off a pod."""
+"""Read off a pod what the tests in this folder need."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ def has_ended(pod: Object) -> bool:
 
 
 def state_of(pod: Object, name: str = "main") -> dict[str, Any]:
-    """Of the container of this name; {} before the node has said anything of it."""
+    """Return the state of the named container, or {} before the node has said anything of it."""
     statuses = [*pod["status"].get("containerStatuses", []), *pod["status"].get("initContainerStatuses", [])]
     state: dict[str, Any] = next((each["state"] for each in statuses if each["name"] == name), {})
     return state
 
 
 def output(cluster: Cluster, here: Space, name: str, container: str = "main", *, ends_well: bool = True) -> str:
-    """What a container of a pod that has ended wrote."""
+    """Return the output of a container of a pod that has ended."""
     done = here.pod_when(name, "has ended", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name, "-c", container)
     assert done["status"]["phase"] == "Succeeded" or not ends_well, f"{done['status']}\n{text}"

@@ -75,7 +75,7 @@ def test_a_fork_bomb_is_held_by_its_own_bound_and_nobody_else_notices(
 
 
 def _processes(here: Space, cluster: Cluster) -> int:
-    """Of the bomb's container, as the kernel counts them."""
+    """Count the processes of the bomb's container, as the kernel counts them."""
     w1 = cluster.lab["w1"]
     running = [each for each in containers.running(w1, here.get("Pod", "bomb")) if each.name == "main"]
     if not running:
@@ -89,7 +89,7 @@ def _processes(here: Space, cluster: Cluster) -> int:
 
 
 def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
-    """What the logs of the pod's containers take on the disk; files that are linked twice count once."""
+    """Return what the logs of the pod's containers take on the disk; files that are linked twice count once."""
     ids = [each["containerID"].removeprefix("podman://") for each in pod["status"]["containerStatuses"]]
     folders = " ".join(f"/var/lib/containers/storage/overlay-containers/{each}/userdata/ctr.log*" for each in ids)
     listed = cluster.lab[host].run(["sh", "-c", f"du -kc {folders} | tail -n 1"]).stdout

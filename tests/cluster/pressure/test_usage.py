@@ -1,4 +1,4 @@
-"""What is used at the moment, as real clients ask for it: kubectl top and our own."""
+"""Test the reports of current usage, as real clients ask for them: kubectl top and our own."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ def page(port: int, path: str = "/") -> bytes:
 
 
 def said_again(port: int, data: bytes) -> bytes:
-    """What a server that repeats everything answers, after the client has ended its half."""
+    """Return what a server that repeats everything answers, after the client has ended its half."""
     with socket.create_connection(("127.0.0.1", port), timeout=_ANSWER_SECONDS) as client:
         client.sendall(data)
         client.shutdown(socket.SHUT_WR)

@@ -1,4 +1,4 @@
-"""When a client, a pod or a worker goes, nothing of a stream stays: no process, no session of Podman's, no wait."""
+"""Test that nothing of a stream stays when a client, pod or worker goes: no process, Podman session or wait."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def commands(host: Host, text: str) -> list[str]:
 
 
 def sessions(host: Host, pod: Pod) -> list[str]:
-    """Of the pod's container, as Podman counts them."""
+    """Return the exec sessions of the pod's container, as Podman counts them."""
     listed = host.run(["podman", "inspect", "--type=container", only(host, pod).id]).stdout
     return [session for each in json.loads(listed) for session in each.get("ExecIDs") or ()]
 

@@ -1,4 +1,4 @@
-"""What pods serve, through the API server: by kubectl, the Python client, and programs behind ``kubectl proxy``."""
+"""Test reaching pods through the API server: by kubectl, the Python client, and programs behind ``kubectl proxy``."""
 
 # The client's own types say less than the API promises.
 # mypy: disable-error-code="no-untyped-call"

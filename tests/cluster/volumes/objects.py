@@ -51,7 +51,7 @@ def has_ended(pod: Object) -> bool:
 
 
 def output(cluster: Cluster, here: Space, name: str) -> list[str]:
-    """What a pod that runs to its end printed, line by line."""
+    """Return what a pod that runs to its end printed, line by line."""
     done = here.pod_when(name, "has ended", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
@@ -94,7 +94,7 @@ def host(cluster: Cluster, name: str) -> Host:
 
 
 def folder_on(host_: Host, volume: Object) -> bool:
-    """Whether the volume's folder is on the host's disk."""
+    """Tell whether the volume's folder is on the host's disk."""
     path = Path(volume["spec"]["local"]["path"]).parent
     return host_.run(["test", "-d", str(path)], check=False).returncode == 0
 

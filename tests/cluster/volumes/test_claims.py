@@ -87,7 +87,7 @@ def test_data_survive_the_death_of_the_worker_and_of_its_host(cluster: Cluster, 
 
 
 def _reads_precious(cluster: Cluster, here: Space) -> None:
-    """As soon as the worker is connected to a master again."""
+    """Wait until the pod reads what it wrote, which it does as soon as the worker is connected to a master again."""
     until(
         "the pod reads what it wrote",
         lambda: inside(cluster, here, "lives", "cat /data/f", check=False),

@@ -1,4 +1,4 @@
-"""What containers are given by files and by variables, one behaviour of the conformance list after the other.
+"""Test what containers are given by files and by variables, one behaviour of the conformance list after the other.
 
 Three pods have all volumes and variables at once, and write down what they find: as root, as a user, as a user with a
 group for volumes. A fourth one lives while the objects behind its files come, change and go.
@@ -122,7 +122,7 @@ SCRIPT = textwrap.dedent("""
 
 @pytest.fixture(scope="module")
 def said(shared_cluster: Cluster, here: Space) -> Iterator[dict[str, list[str]]]:
-    """What each pod wrote."""
+    """Return what each pod wrote."""
     elsewhere = "/api/v1/namespaces/default/secrets"
     here.api.request("POST", elsewhere, secret("given", **{"data-1": "of another namespace"}))
     here.create(config_map("given", **DATA), secret("given", **DATA))

@@ -27,7 +27,7 @@ def test_clusters_come_through() -> None:
 
 
 def test_one_seed_gives_one_life_in_every_process() -> None:
-    """That holds where strings hash differently, too: nothing depends on the order of a set."""
+    """Check this where strings hash differently, too: nothing depends on the order of a set."""
     assert _life(seed=3, hash_seed="1") == _life(seed=3, hash_seed="2")
 
 

@@ -29,7 +29,7 @@ def test_no_history_breaks_an_invariant() -> None:
 
 
 def test_a_seed_gives_the_same_history_in_every_process() -> None:
-    """That holds where strings hash differently, too: nothing depends on the order of a set."""
+    """Check this where strings hash differently, too: nothing depends on the order of a set."""
     script = "from tests.simulation.replica.world import run; print([run(seed).trace for seed in (3, 7)])"
     traces = {
         subprocess.run(

@@ -1,4 +1,4 @@
-"""What is wrong with webhooks and policies is told when they are written."""
+"""Test that mistakes in webhooks and policies are reported when they are written."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is left unsaid becomes what Kubernetes' reference says, and saying it twice changes nothing."""
+"""Test that what is left unsaid becomes what Kubernetes' reference says, and saying it twice changes nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What Kubernetes takes with a warning; the words are those of its API server."""
+"""Test what Kubernetes takes with a warning; the words are those of its API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which folders of the nodes hostPath volumes may be in."""
+"""Test which folders of the nodes hostPath volumes may be in."""
 
 from __future__ import annotations
 

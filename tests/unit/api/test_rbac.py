@@ -138,7 +138,10 @@ def single(rules: list[PolicyRule]) -> list[PolicyRule]:
 
 
 def covers(held: PolicyRule, wanted: PolicyRule) -> bool:
-    """Whether a rule holds all of one that names a single thing. Written down anew, by what the words mean."""
+    """Tell whether a rule holds all of one that names a single thing.
+
+    This is written down anew, by what the words mean.
+    """
 
     def has(there: tuple[str, ...], one: str) -> bool:
         return "*" in there or one in there

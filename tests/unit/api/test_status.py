@@ -1,4 +1,4 @@
-"""What objects say of themselves, asked of models and of plain JSON alike."""
+"""Test what objects say of themselves, asked of models and of plain JSON alike."""
 
 from datetime import UTC, datetime
 

@@ -158,7 +158,7 @@ def test_neither_target_nor_patch_is_altered() -> None:
 
 
 class Protected(ApiStruct, frozen=True, kw_only=True):
-    """As a PodDisruptionBudget's spec."""
+    """Stand in for a PodDisruptionBudget's spec."""
 
     selector: Annotated[LabelSelector | None, about("Which pods.", strategy="replace")] = None
 

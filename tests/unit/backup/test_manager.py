@@ -60,7 +60,7 @@ async def test_the_first_backup_is_made_by_itself_with_a_key_that_the_state_keep
 async def test_a_master_that_runs_another_build_makes_a_backup_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That holds even if the version number is the same."""
+    """Expect the backup even if the version number is the same."""
     store = LocalStore()
     before = keeper(tmp_path, store)
     async with at_work(before):

@@ -50,7 +50,7 @@ class BothPrograms:
     async def __call__(
         self, *words: str, stdin: str = "", fails: bool = False, editor: str = "", own_words: bool = False
     ) -> str:
-        """What both wrote to standard output. ``own_words``: ours says the same in another way."""
+        """Return what both wrote to standard output. With ``own_words``, ours says the same in another way."""
         results: dict[str, Any] = {}
 
         async def run(name: str, program: Callable[..., Awaitable[Any]], **how: Any) -> None:
@@ -75,7 +75,7 @@ class BothPrograms:
 
 
 def _lines(text: str) -> list[str]:
-    """Without ages, and without what kubectl puts behind the last column."""
+    """Return the lines without ages, and without what kubectl puts behind the last column."""
     return [_AGE.sub("0s ", line).rstrip(" ") for line in text.split("\n")]
 
 
@@ -119,7 +119,7 @@ async def both(folder: Path) -> AsyncIterator[BothPrograms]:
 
 
 async def _end_pods(api: Api) -> None:
-    """What the nodes do about deleted pods: they tell when all has ended."""
+    """Do what the nodes do about deleted pods: they tell when all has ended."""
     async with api.store.watch(api.store.revision) as changes:
         async for batch in changes:
             for change in batch:

@@ -23,7 +23,7 @@ async def run(*words: str) -> Result:
 
 
 def settings_of(kubectl: Kubectl, folder: Path, port: int) -> str:
-    """Of the master that ``kubectl`` speaks to."""
+    """Write the configuration file of the master that ``kubectl`` speaks to."""
     files.save_authority(folder / "m1" / "pki", kubectl.authority)
     file = folder / "master.toml"
     file.write_text(f'[master]\nname = "m1"\naddress = "127.0.0.1"\napi_port = {port}\ndata_dir = "{folder / "m1"}"\n')

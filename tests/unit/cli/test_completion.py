@@ -1,4 +1,4 @@
-"""What the shell offers while people type."""
+"""Test what the shell offers while people type."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stri
 
 
 async def changes(two: BothPrograms, *documents: dict[str, Any]) -> list[str]:
-    """What both say would change; times and folders are each program's own."""
+    """Return what both say would change; times and folders are each program's own."""
     text = "\n---\n".join(map(json.dumps, documents))
     theirs = await two.kubectl_on_ours("diff", "-f", "-", stdin=text, code=None)
     ours = await two.cli("diff", "-f", "-", stdin=text)

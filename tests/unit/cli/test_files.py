@@ -1,4 +1,4 @@
-"""What -f, -k and -n mean, for every verb that takes files."""
+"""Test what -f, -k and -n mean, for every verb that takes files."""
 
 import pytest
 

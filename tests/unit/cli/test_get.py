@@ -68,7 +68,7 @@ async def test_get_shows_what_kubectl_shows(tmp_path: Path) -> None:
 
 
 async def test_whole_objects_are_written_as_kubectl_writes_them(tmp_path: Path) -> None:
-    """Compared on one server, where they bear the same marks."""
+    """Compare the objects on one server, where they bear the same marks."""
     async with both(tmp_path) as two:
         await two.put(CONFIG_MAPS, config_map("c", text="a\nb\n", time="8:30", mode="0o17", yes="y", one="1", line="x"))
         await two.put(PODS, pod("db"))

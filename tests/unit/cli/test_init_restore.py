@@ -1,4 +1,4 @@
-"""What `orchestr8 master init --restore` tells the operator to type does what it says."""
+"""Test that what `orchestr8 master init --restore` tells the operator to type does what it says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people do wrong on the first day: each time one plain line with the right next step, and nothing is changed."""
+"""Test first-day mistakes: each gets one plain line with the right next step, and nothing is changed."""
 
 import datetime as dt
 import os
@@ -103,7 +103,7 @@ def test_a_kubeconfig_that_is_not_there_is_named(tmp_path):
 
 
 def test_a_clock_that_is_behind_is_told_with_both_times(api, tmp_path, monkeypatch):
-    """Instead of this host's clock, which no test can move, the master and its CA are of tomorrow."""
+    """Date the master and its CA tomorrow, since no test can move this host's clock."""
     now, tomorrow = f"{today():%Y-%m-%d}", f"{today() + DAY:%Y-%m-%d}"
     files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(today() + DAY))
     made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(

@@ -1,4 +1,4 @@
-"""Who waits for a rollout hears why its pods do not run, and waits no longer when that does not pass."""
+"""Test that a wait for a rollout says why its pods do not run, and ends when the problem does not pass."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ STATUS = "/orchestr8/v1/status"
 
 
 def set_masters(api: api_server.ApiServer, *addresses: str, mark: str) -> None:
-    """What ``api`` answers from now on about the masters."""
+    """Set what ``api`` answers from now on about the masters."""
     api.canned[("GET", PATH)] = (200, {"masters": [{"name": a, "role": "voter", "address": a} for a in addresses]})
     api.canned[("GET", STATUS)] = (200, {"quorum": True, "masters": [], "warnings": []})
     api.always = {"Orchestr8-Masters": mark}

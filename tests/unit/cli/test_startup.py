@@ -1,4 +1,4 @@
-"""What a person waits for starts at once: `orchestr8 get` loads nothing of the daemons."""
+"""Test that what a person waits for starts at once: `orchestr8 get` loads nothing of the daemons."""
 
 import json
 import subprocess

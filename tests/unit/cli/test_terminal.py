@@ -154,7 +154,7 @@ def hostile(tmp_path, monkeypatch):
 
 
 def typed(line, monkeypatch):
-    """What a terminal shows of it."""
+    """Run the command line and return what a terminal shows of it."""
     with terminal(monkeypatch) as got:
         monkeypatch.setattr(sys, "argv", ["orchestr8", *line.split()])
         try:

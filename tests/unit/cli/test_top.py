@@ -1,4 +1,4 @@
-"""What is used, as `top`, `status` and `describe node` show it."""
+"""Test what is used, as `top`, `status` and `describe node` show it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people import from Python: the page's example, every kind by name, and all that was released once."""
+"""Test what people import from Python: the page's example, every kind by name, and all that was released once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What the last manifest said and the new one does not goes, whoever wrote it; repeated keys stand as the file says."""
+"""Test that what the last manifest said and the new one does not goes, whoever wrote it.
+
+Repeated keys stand as the file says.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,7 @@ def said(document: Any) -> Any:
 
 
 def stored(value: Any) -> Any:
-    """Without what is empty: the API does not tell it from what is absent."""
+    """Return the value without what is empty: the API does not tell it from what is absent."""
     if isinstance(value, dict):
         return {name: below for name, item in value.items() if (below := stored(item)) not in ({}, [])}
     return [stored(item) for item in value] if isinstance(value, list) else value

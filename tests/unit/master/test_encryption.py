@@ -1,4 +1,4 @@
-"""What a master keeps on its disk gets the key that the cluster asks for, while it serves."""
+"""Test that what a master keeps on its disk gets the key that the cluster asks for, while it serves."""
 
 from __future__ import annotations
 

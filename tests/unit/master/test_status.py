@@ -1,4 +1,4 @@
-"""What `orchestr8 status` says, with and without a quorum."""
+"""Test what `orchestr8 status` says, with and without a quorum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What status, metrics and events tell of the condition of the store."""
+"""Test what status, metrics and events tell of the condition of the store."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ async def test_what_is_removed_while_it_is_encrypted_anew_does_not_come_back(
 async def test_a_journal_whose_end_was_never_written_goes_on_before_it(
     autojump_clock: MockClock, keys: EncryptionKeys, lost_bytes: int
 ) -> None:
-    """After a power cut a file may have its new length, and zeros where the last bytes belong."""
+    """Simulate a power cut, after which a file may have its new length, and zeros where the last bytes belong."""
     below, journal = SimDisk(Random(1)), Journal()
     disk = EncryptedDisk(below, keys)
     name, head = journal.next_segment()

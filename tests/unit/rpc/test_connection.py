@@ -406,7 +406,7 @@ async def test_an_error_of_the_block_leaves_as_itself():
 
 
 async def test_whoever_is_cancelled_hears_nothing_of_an_error_of_the_same_moment():
-    """Otherwise the two would leave in a group, past the handler of the error, and end the process."""
+    """Guard against the two leaving in a group, which would pass the handler of the error and end the process."""
     client_end, _ = trio.testing.memory_stream_pair()
     with trio.CancelScope() as scope:
         async with open_connection(client_end, MASTER, RpcService()):

@@ -208,7 +208,10 @@ verbs = st.lists(
 @settings(max_examples=300)
 @given(verbs)
 def test_two_sides_that_keep_the_rules_never_find_fault_with_each_other(steps):
-    """Whatever both sides send within the rules, and however frames cross, messages arrive in order and once."""
+    """Check that messages arrive in order and once.
+
+    That holds whatever both sides send within the rules, and however frames cross.
+    """
     sides = (RpcProtocol(), RpcProtocol())
     unread: tuple[list, list] = ([], [])
     sent: tuple[dict, dict] = ({}, {})

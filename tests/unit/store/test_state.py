@@ -43,7 +43,7 @@ def test_a_put_can_be_read_back_at_its_revision() -> None:
 
 
 def test_what_is_kept_does_not_depend_on_the_fields_that_a_version_knows() -> None:
-    """During an upgrade a new field reaches masters of the old version, and their states must stay equal."""
+    """Check that states stay equal when, during an upgrade, a new field reaches masters of the old version."""
     spec = {"containers": [{"image": "web:1", "later": [1, {"b": 2, "a": 1}], "name": "a"}], "later": {"x": None}}
     metadata = {"labels": {"b": "1", "a": "2"}, "later": 1.50, "name": "a", "namespace": "default", "uid": "u"}
     body = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

@@ -1,4 +1,4 @@
-"""Whatever text stands in an object, it stays one in the rule sets, resolv.conf, hosts and settings files made of it.
+"""Test that any text in an object stays one text in the rule sets, resolv.conf, hosts and settings files made of it.
 
 The API refuses such objects; these were stored by who knows whom. Every field is tried by itself.
 """

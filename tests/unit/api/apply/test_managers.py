@@ -1,4 +1,4 @@
-"""What a write does to an object and its managedFields, on plain JSON values."""
+"""Test what a write does to an object and its managedFields, on plain JSON values."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ def schema(**fields: Any) -> JSONSchemaProps:
 
 
 def definition(spec: dict[str, Any] | None = None, **schema_fields: Any) -> CustomResourceDefinition:
-    """Of Things, whose whole schema is ``schema_fields``; ``spec`` replaces parts of a sound one."""
+    """Define Things, whose whole schema is ``schema_fields``; ``spec`` replaces parts of a sound one."""
     version = {
         "name": "v1",
         "served": True,

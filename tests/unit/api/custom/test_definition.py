@@ -1,4 +1,4 @@
-"""What is wrong with a definition is told when it is written, not when its objects are."""
+"""Test that a definition's mistakes are reported when it is written, not when its objects are."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ class Cluster(World):
         )
 
     def load(self, *loads: float | None) -> None:
-        """As many ready pods as ``loads``, all started an hour ago."""
+        """Create as many ready pods as ``loads``, all started an hour ago."""
         for number in range(len(self.loads), len(loads)):
             requests = ResourceRequirements(requests={"cpu": "1", "memory": "100Mi"})
             made = pod(f"web-{number}", on="n1")
@@ -266,7 +266,7 @@ def test_a_change_by_hand_counts_for_the_policies() -> None:
 
 
 def test_the_workload_says_who_scaled_it() -> None:
-    """So that an apply which leaves the number out does not reset it."""
+    """Check that the scaler is recorded, so that an apply which leaves the number out does not reset it."""
     cluster = Cluster(1.0, 1.0)
     applied = ManagedFieldsEntry(
         manager="me", operation="Apply", fields_v1=msgspec.Raw(b'{"f:spec":{"f:replicas":{}}}')

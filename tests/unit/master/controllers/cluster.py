@@ -108,7 +108,7 @@ class World:
         raise AssertionError("the controller does not come to rest")
 
     def set_ready(self, pod: Pod, ready: bool = True) -> Any:
-        """What a node's agent reports for a pod."""
+        """Write what a node's agent reports for a pod."""
         status = "True" if ready else "False"
         conditions = tuple(
             PodCondition(type=kind, status=status, last_transition_time=self.now.wall)

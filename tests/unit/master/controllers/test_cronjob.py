@@ -46,7 +46,7 @@ class Clockwork(World):
         return self.look()
 
     def look(self) -> Plan:
-        """Until there is nothing left to do; the last plan."""
+        """Run the controller until there is nothing left to do, and return the last plan."""
         for _ in range(20):
             before = self.state.revision
             plan = self.step(decide, TICK)

@@ -69,7 +69,7 @@ class Cluster(World):
                 self.remove(pod)
 
     def run_all(self) -> None:
-        """Until every pod is ready and nothing moves."""
+        """Run until every pod is ready and nothing moves."""
         for _ in range(100):
             before = self.state.revision
             self.look()
@@ -291,7 +291,10 @@ def test_revisions_are_kept_to_go_back_to_and_named_on_their_pods() -> None:
 def test_an_update_keeps_its_bounds_whatever_pods_do(
     bounds: tuple[int | str, int | str], nodes: int, turns: list[tuple[str, int]]
 ) -> None:
-    """With every pod healthy once it has started: never more nodes without an available pod, or with two, than said."""
+    """Check that no more nodes than allowed ever have no available pod, or two.
+
+    Every pod is healthy once it has started.
+    """
     unavailable, surge = (-(-int(each[:-1]) * nodes // 100) if isinstance(each, str) else each for each in bounds)
     cluster = Cluster(*(f"n{number}" for number in range(nodes)))
     cluster.put(daemon_set(update_strategy=rolling(max_unavailable=bounds[0], max_surge=bounds[1])))

@@ -30,7 +30,7 @@ def family():
 
 
 def delete(world, obj, policy=None):
-    """As the API server does it."""
+    """Delete the object as the API server does."""
     outcome = deletion.delete(obj, DeleteOptions(propagation_policy=policy), world.now.wall)
     if isinstance(outcome, deletion.RemoveNow):
         world.remove(obj)

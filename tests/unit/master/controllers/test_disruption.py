@@ -1,4 +1,4 @@
-"""What disruption budgets allow, and that evictions never take more."""
+"""Test what disruption budgets allow, and that evictions never take more."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Cluster(World):
         return self.get(Pod, f"web-{number}")
 
     def evict(self, number: int) -> bool:
-        """As the API does: the pod is marked and the budgets are written at once."""
+        """Evict a pod as the API does: the pod is marked and the budgets are written at once."""
         try:
             spent = spend_disruption(self.view, self.pod(number), self.now.wall)
         except TooManyRequests:
@@ -182,7 +182,7 @@ def test_a_pod_wakes_the_budgets_over_it_and_a_workload_all_of_its_namespace() -
 def test_an_eviction_never_leaves_fewer_than_the_budget_wants(
     spec: dict[str, Any], turns: list[tuple[str, int]]
 ) -> None:
-    """Whether or not the controller has looked in between."""
+    """Check the budget whether or not the controller has looked in between."""
     cluster = Cluster(5, 5)
     cluster.put(budget(**spec))
     for turn, number in turns:

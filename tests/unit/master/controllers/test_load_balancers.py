@@ -1,4 +1,4 @@
-"""Where Services of type LoadBalancer are reached, and which node announces them."""
+"""Test where Services of type LoadBalancer are reached, and which node announces them."""
 
 from __future__ import annotations
 

@@ -270,7 +270,7 @@ def filled(world, *objects):
 
 
 async def settled(store, world):
-    """Until controllers have nothing left to do and every pod is ready."""
+    """Wait until controllers have nothing left to do and every pod is ready."""
     for _ in range(100):
         before = world.state.revision
         await trio.sleep(1)

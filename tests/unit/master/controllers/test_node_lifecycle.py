@@ -44,7 +44,7 @@ class Cluster(World):
         return HostEvidence(self.answered.get(name, 0.0), self.seconds, worker_was_heard=name not in self.booting)
 
     def pass_time(self, seconds: float) -> None:
-        """In steps of one second; living nodes beat, the controller looks at every node."""
+        """Advance time in steps of one second; living nodes beat, and the controller looks at every node."""
         for _ in range(round(seconds)):
             self.seconds += 1
             for each in self.list(Node):

@@ -32,7 +32,7 @@ def service(name="web", *ports, **spec):
 
 
 def allocate(wanted, others, ranges):
-    """What the API server does for a Service that comes to these others."""
+    """Do what the API server does for a Service that comes to these others."""
     world = World()
     for each in others:
         world.put(each)

@@ -58,7 +58,7 @@ class Cluster(World):
         self.look()
 
     def end_what_is_leaving(self) -> list[str]:
-        """As the nodes' agents do; pods that no node has are gone at once already."""
+        """Remove the terminating pods, as the nodes' agents do; pods that no node has are gone at once already."""
         leaving = [pod for pod in self.list(Pod) if pod.metadata.deletion_timestamp is not None]
         for pod in leaving:
             self.remove(pod)
@@ -66,7 +66,7 @@ class Cluster(World):
         return sorted(pod.metadata.name for pod in leaving)
 
     def run_all(self) -> None:
-        """Until every wanted pod is ready and nothing moves."""
+        """Run until every wanted pod is ready and nothing moves."""
         for _ in range(100):
             before = self.state.revision
             self.look()

@@ -33,7 +33,7 @@ Seen = dict[tuple[str, str, str], dict[str, Any]]
 
 
 class Worker:
-    """What a worker knows after the messages that it got."""
+    """Hold what a worker knows after the messages that it got."""
 
     def __init__(self) -> None:
         self.objects: Seen = {}

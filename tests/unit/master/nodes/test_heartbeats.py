@@ -1,4 +1,4 @@
-"""When a node was last heard of, as seen by a master that hears some nodes itself and of others from its peers."""
+"""Test when a node was last heard of, as seen by a master that hears some nodes itself and of others from its peers."""
 
 from __future__ import annotations
 

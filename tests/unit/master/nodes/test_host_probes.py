@@ -1,4 +1,4 @@
-"""Who is asked whether a silent node's host still answers, and what counts as an answer."""
+"""Test who is asked whether a silent node's host still answers, and what counts as an answer."""
 
 from __future__ import annotations
 

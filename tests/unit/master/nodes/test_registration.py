@@ -1,4 +1,4 @@
-"""What a node says of its network outlives the start of its worker, which at first knows nothing of it."""
+"""Test that what a node says of its network outlives the start of its worker, which at first knows nothing of it."""
 
 from __future__ import annotations
 

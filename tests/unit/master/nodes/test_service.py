@@ -1,4 +1,4 @@
-"""What a worker may ask of a master, over a real connection in memory."""
+"""Test what a worker may ask of a master, over a real connection in memory."""
 
 from __future__ import annotations
 
@@ -399,7 +399,7 @@ async def test_a_node_reports_that_it_cannot_remove_the_folder_of_a_volume(autoj
 async def test_a_master_that_lost_the_others_turns_away_who_wants_to_register_something_new(
     autojump_clock: trio.abc.Clock,
 ) -> None:
-    """At once: a node that waited for it would count as silent before it asked another master."""
+    """Expect the refusal at once: a node that waited for it would count as silent before it asked another master."""
     async with masters("m1", "m2", "m3") as made, made.worker("w1", "m1") as known, made.worker("w2", "m1") as new:
         await trio.sleep(limits.NODE_LEASE_SECONDS)
         await register(known)

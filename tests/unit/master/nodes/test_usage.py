@@ -1,4 +1,4 @@
-"""What a node uses is known to every master, wherever the node is connected, and for no longer than it is true."""
+"""Test that a node's usage is known to every master, wherever the node is connected, and only while it is true."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Why a pod does not run: one sentence, and what to type."""
+"""Test why a pod does not run: one sentence, and what to type."""
 
 from __future__ import annotations
 

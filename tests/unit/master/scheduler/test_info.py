@@ -1,4 +1,4 @@
-"""What is read from objects: requests, families, and usage that follows every change."""
+"""Test what is read from objects: requests, families, and usage that follows every change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Who must leave so that a more important pod fits: as few as possible, budgets first, and nobody steals the room."""
+"""Test which pods must leave so that a more important one fits.
+
+As few as possible leave, budgets come first, and nobody steals the room.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who is tried next, and who waits for what."""
+"""Test who is tried next, and who waits for what."""
 
 from __future__ import annotations
 

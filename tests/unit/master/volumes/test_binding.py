@@ -1,4 +1,4 @@
-"""Which volume a claim gets, and what it is told while it gets none."""
+"""Test which volume a claim gets, and what it is told while it gets none."""
 
 from __future__ import annotations
 

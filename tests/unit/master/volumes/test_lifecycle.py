@@ -1,4 +1,4 @@
-"""What becomes of claims and volumes in the end, and what keeps them until then."""
+"""Test what becomes of claims and volumes in the end, and what keeps them until then."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Where pods with claims are placed: at their data, where room is, alone where they ask for it; or why they wait."""
+"""Test where pods with claims are placed, or why they wait.
+
+They go to their data, where there is room, and alone where they ask for it.
+"""
 
 from __future__ import annotations
 

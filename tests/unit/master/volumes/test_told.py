@@ -1,4 +1,4 @@
-"""What a node hears of claims and volumes: those of its pods, the folders that it is to remove, and no others."""
+"""Test what a node hears of claims and volumes: those of its pods, the folders that it is to remove, and no others."""
 
 from __future__ import annotations
 

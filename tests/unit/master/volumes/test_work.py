@@ -1,4 +1,4 @@
-"""Who works on a claim's data holds it; a move is one transaction at its end; what the list says."""
+"""Test that work on a claim's data holds the claim, that a move ends in one transaction, and what the list says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What of a node pods may have."""
+"""Test how much of a node pods may have."""
 
 from __future__ import annotations
 

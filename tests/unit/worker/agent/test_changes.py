@@ -1,4 +1,4 @@
-"""Whatever changes at whatever moment: in the end the node has what was asked last."""
+"""Test that the node ends up with what was asked last, whatever changes at whatever moment."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ class SlowNetwork(FakeNetwork):
 
 @pytest.mark.parametrize("seed", range(10))
 async def test_rules_of_the_kernel_follow_what_changes_at_any_moment(autojump_clock: MockClock, seed: int) -> None:
-    """In the end they are what an agent sets that is started now."""
+    """Check that the rules end up as those that a newly started agent sets."""
     chance = random.Random(seed)
     async with world(seed, agent=False) as w:
         w.network = SlowNetwork(chance)
@@ -231,7 +231,7 @@ def test_an_old_look_at_a_container_never_brings_it_back() -> None:
 async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
     autojump_clock: MockClock, policy: str, moment: str
 ) -> None:
-    """As when a backup is restored."""
+    """Simulate what happens when a backup is restored."""
     async with world() as w:
         web = pod(restart_policy=policy)
         w.cluster.put(web)
@@ -254,7 +254,7 @@ async def test_a_deleted_pod_that_comes_back_undeleted_starts_again(
 
 
 async def test_a_pod_that_leaves_the_set_for_a_moment_starts_again(autojump_clock: MockClock) -> None:
-    """As when a node is told by a master that has yet to catch up."""
+    """Simulate what happens when a node is told by a master that has yet to catch up."""
     async with world() as w:
         web = pod()
         w.cluster.put(web)

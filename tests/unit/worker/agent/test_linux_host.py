@@ -80,7 +80,7 @@ async def test_what_a_pod_writes_into_its_hosts_file_is_not_read(host: LinuxHost
 
 
 async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[int, str], bytes]:
-    """What the host makes of a server that answers so, and what the server heard."""
+    """Return what the host makes of a server that answers so, and what the server heard."""
     heard = b""
 
     async def converse(stream: trio.SocketStream) -> None:

@@ -38,7 +38,7 @@ def loaded(name: str = "image-1", names: tuple[str, ...] = (NAME,)) -> LoadedIma
 
 
 class Nodes:
-    """What masters answer about loaded images. ``cut_after``: a part ends early so often."""
+    """Answer as masters do about loaded images. ``cut_after`` says how often a part ends early."""
 
     def __init__(self, w: World) -> None:
         self._w = w

@@ -1,4 +1,4 @@
-"""Which masters a worker tries, and that it finds them wherever they have moved."""
+"""Test which masters a worker tries, and that it finds them wherever they have moved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node says of its network: each condition names what is wrong and what to do."""
+"""Test what a node says of its network: each condition names what is wrong and what to do."""
 
 from __future__ import annotations
 

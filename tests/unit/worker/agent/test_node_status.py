@@ -1,4 +1,4 @@
-"""What the node says of itself."""
+"""Test what the node says of itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What must reach a master does, once, in batches, and again when somebody spoke over it."""
+"""Test that what must reach a master does, once, in batches, and again when somebody spoke over it."""
 
 from __future__ import annotations
 

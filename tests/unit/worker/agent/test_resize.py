@@ -151,7 +151,11 @@ async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock:
 
 @pytest.mark.conformance("In-place Pod Resize, burstable pod with pod-level resources")
 async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(autojump_clock: MockClock) -> None:
-    """In the limits of the one that has none of its own, and in the share of the one that asks for nothing."""
+    """Check that the containers follow the pod.
+
+    The change shows in the limits of the one that has none of its own, and in the share of the one that asks for
+    nothing.
+    """
 
     def wanted(cpu: str, memory: str) -> Pod:
         whole = ResourceRequirements(requests={"cpu": cpu, "memory": memory}, limits={"cpu": "3", "memory": memory})

@@ -1,4 +1,4 @@
-"""What a pod is called inside, whom it asks for names, and what its processes may do."""
+"""Test what a pod is called inside, whom it asks for names, and what its processes may do."""
 
 from __future__ import annotations
 

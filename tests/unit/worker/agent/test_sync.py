@@ -1,4 +1,4 @@
-"""What to do next for a pod, step by step, with hand-made observations."""
+"""Test what to do next for a pod, step by step, with hand-made observations."""
 
 from __future__ import annotations
 

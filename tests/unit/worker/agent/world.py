@@ -48,7 +48,7 @@ def container(name: str = "main", script: str = "serve", **fields: Any) -> Conta
 
 
 class Cluster:
-    """What all masters of a test share: the objects of this node, and what the node said."""
+    """Hold what all masters of a test share: the objects of this node, and what the node said."""
 
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str, str], Object] = {}
@@ -75,7 +75,7 @@ class Cluster:
         self.wake()
 
     def delete(self, obj: Pod, clock: Clock, grace_seconds: int = 30) -> None:
-        """As the API server does it: marked, removed when the node says that it is finished."""
+        """Delete as the API server does: the object is marked, and removed when the node says that it is finished."""
         marked = msgspec.structs.replace(
             obj.metadata, deletion_timestamp=clock.now(), deletion_grace_period_seconds=grace_seconds
         )
@@ -101,7 +101,7 @@ class Cluster:
         return any(known.type == "Ready" and known.status == "True" for known in conditions)
 
     def condition(self, type_: str) -> str:
-        """Of the node, as it said last."""
+        """Return the status of a condition of the node, as last reported."""
         return next((known.status for known in self.node_status.conditions if known.type == type_), "")
 
     def waiting(self, uid: str, index: int = 0) -> str:
@@ -275,14 +275,14 @@ class World:
         self.last_beat = beat
 
     async def kill_agent(self) -> None:
-        """As SIGKILL does: whatever it had under way ends in the middle."""
+        """Kill the agent as SIGKILL does: whatever it had under way ends in the middle."""
         assert self._agent is not None
         self._agent.cancel()
         self.wire.kill("w1")
         await trio.testing.wait_all_tasks_blocked()
 
     async def shutdown(self) -> None:
-        """As when the host shuts down: the agent stops its pods and is then ended."""
+        """Simulate the host's shutdown: the agent stops its pods and is then ended."""
         assert self._shutdown is not None
         await self._shutdown.run()
 

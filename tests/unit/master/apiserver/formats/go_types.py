@@ -100,7 +100,7 @@ class GoProgram:
         return self._name(self._types + self._read("<i", address + 40)[0])[0].lstrip("*")
 
     def _package(self, address: int) -> str:
-        """Of a struct with a name: what follows its 80 bytes."""
+        """Return the package of a named struct, which follows its 80 bytes."""
         return self._name(self._types + self._read("<i", address + 80)[0])[0]
 
     def _name(self, address: int) -> tuple[str, str]:

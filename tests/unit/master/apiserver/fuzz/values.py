@@ -100,7 +100,7 @@ class Values:
         return copy.deepcopy(self._chance.choice(ODD))
 
     def _add(self, value: Any, schema: dict[str, Any]) -> None:
-        """Somewhere below the first level of ``value`` is one field more, or another, of the right type."""
+        """Add or replace one field, of the right type, somewhere below the first level of ``value``."""
         chance = self._chance
         first = True
         while True:
@@ -143,7 +143,7 @@ class Values:
             return
 
     def _of(self, schema: dict[str, Any], name: str, depth: int, description: str = "") -> Any:
-        """A value of the type that ``schema`` says, for a field called ``name`` of which ``told`` is said."""
+        """Return a value of the type that ``schema`` says, for a field with this ``name`` and ``description``."""
         chance = self._chance
         description = schema.get("description", description)
         schema = self._resolved(schema)

@@ -1,4 +1,4 @@
-"""What the controller of Ingress writes."""
+"""Test what the controller of Ingress writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one namespace puts into its Ingresses, Services and Secrets, and what others' sites notice of it: nothing."""
+"""Test that what one namespace puts into its Ingresses, Services and Secrets does not affect others' sites."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, A
 
 @contextmanager
 def served(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
-    """By the real proxy on this host's loopback: who is named by the certificate that a host shows; "": none."""
+    """Run the real proxy on this host's loopback.
+
+    Yield a function that returns the name in the certificate that a host shows, or "" if it shows none.
+    """
     with socket.socket() as one, socket.socket() as two:
         one.bind(("127.0.0.1", 0))
         two.bind(("127.0.0.1", 0))

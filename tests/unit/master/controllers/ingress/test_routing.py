@@ -1,4 +1,4 @@
-"""What a set of Ingresses asks for, and how Caddy is told."""
+"""Test what a set of Ingresses asks for, and how Caddy is told."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ B = service("b", "10.96.0.2", ("web", 8080), ("admin", 9000))
 
 
 def dialled(view: View, host: str, path: str) -> str:
-    """Whom the configuration sends a request to, read as Caddy reads it; a status when it answers itself."""
+    """Return where the configuration, read as Caddy reads it, sends a request, or a status if Caddy answers itself."""
     config = caddy.config(routing.ingress_routes(view), IngressSettings(enabled=True), {})
     return _first(config["apps"]["http"]["servers"]["http"]["routes"], host, path)
 

@@ -78,7 +78,7 @@ class Cluster(World):
         self.look()
 
     def delete(self, *pods: Pod, grace_seconds: int | None = None) -> None:
-        """As a user or another controller does; with 0 also as a node that has ended them."""
+        """Delete the pods as a user or another controller does; with 0 also as a node that has ended them."""
         for pod in pods:
             outcome = deletion.delete(
                 self.get(Pod, pod.metadata.name), DeleteOptions(grace_period_seconds=grace_seconds), self.now.wall

@@ -1,4 +1,4 @@
-"""Whatever happens to its pods and its masters, a Job counts each end once and has no more pods than it may."""
+"""Test that a Job counts each end once and has no more pods than it may, whatever happens to pods and masters."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class Life(Cluster):
             self.change(self.job, spec={"suspend": not self.job.spec.suspend})
 
     def _goes_on(self, pod: Pod) -> None:
-        """As its node reports."""
+        """Advance the pod, as its node reports."""
         if pod.metadata.deletion_timestamp is not None:
             self._is_lost(pod)
         elif pod.status.phase == "Pending":

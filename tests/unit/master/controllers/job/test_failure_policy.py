@@ -1,4 +1,4 @@
-"""What a failed pod means: for its index, by its exit code, by its conditions; and when few successes are enough."""
+"""Test what a failed pod means (for its index, by exit code, by conditions) and when few successes are enough."""
 
 from __future__ import annotations
 

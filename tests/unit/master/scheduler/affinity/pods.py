@@ -1,4 +1,4 @@
-"""What pods ask of each other, in one line each."""
+"""Build what pods ask of each other, in one line each."""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ def made_of(nodes: list[tuple[bool, str]], pods: list[dict[str, Any]]) -> tuple[
 def test_the_nodes_that_fit_are_those_of_the_definition(
     some: list[tuple[bool, str]], asked: list[dict[str, Any]], data: st.DataObject
 ) -> None:
-    """After changes, too: counts that were asked for before follow pods that come, go and are labelled anew."""
+    """Check this after changes, too: counts asked for earlier follow pods that come, go and are labelled anew."""
     nodes, pods = made_of(some, asked)
     made = cluster(nodes, pods)
     by_name = {each.metadata.name: each for each in nodes}

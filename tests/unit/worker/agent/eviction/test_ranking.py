@@ -1,4 +1,4 @@
-"""Who is ended first, what the message says, and who is let in."""
+"""Test who is ended first, what the message says, and who is let in."""
 
 from __future__ import annotations
 

@@ -142,7 +142,7 @@ def test_more_than_the_threshold_is_reclaimed_where_a_minimum_is_asked() -> None
     ],
 )
 def test_pods_may_use_what_is_allocatable_and_no_more(pods: int, settings: NodeSettings, short: list[str]) -> None:
-    """Although the host has 4 GiB left."""
+    """Expect the limit to apply although the host has 4 GiB left."""
     level = allocatable_level(settings, 8 * GIB, 7 * GIB, pods)
     state = advance(
         NO_PRESSURE, thresholds(settings), {**signal_levels(measured()), ALLOCATABLE: level}, 0, transition_seconds=300

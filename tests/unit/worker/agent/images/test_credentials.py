@@ -1,4 +1,4 @@
-"""Which logins a pull may use, out of pull secrets and the cluster's settings."""
+"""Test which logins a pull may use, out of pull secrets and the cluster's settings."""
 
 from __future__ import annotations
 

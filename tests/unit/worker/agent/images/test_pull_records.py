@@ -1,4 +1,4 @@
-"""Which images may be removed, and in which order."""
+"""Test which images may be removed, and in which order."""
 
 from __future__ import annotations
 

@@ -91,7 +91,7 @@ async def test_no_symlink_leads_out_and_nothing_is_made_there(
 async def test_letting_go_leaves_the_hosts_own_mounts_and_new_ones_of_the_host_appear(
     volumes: LinuxVolumes, srv: Path
 ) -> None:
-    """On a folder that is shared with everybody, as all are under systemd."""
+    """Run on a folder that is shared with everybody, as all are under systemd."""
     for command in (["--bind", str(srv), str(srv)], ["--make-rshared", str(srv)]):
         subprocess.run(["mount", *command], check=True)
     try:

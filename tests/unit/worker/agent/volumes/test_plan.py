@@ -1,4 +1,4 @@
-"""What volumes need on the host, what is in the files that are made, and where volumes appear in a container."""
+"""Test what volumes need on the host, what is in the files that are made, and where volumes appear in a container."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ ACCOUNT = bearer_tokens.ServiceAccountToken("default", bearer_tokens.TokenObject
 
 
 class Desk:
-    """Of master m1: gives real tokens, each another one."""
+    """Stand in for master m1 and issue real tokens, a different one each time."""
 
     def __init__(self, w: World) -> None:
         self.w = w
