@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-import gc
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,21 +16,17 @@ from kubernetes.stream import portforward
 from tests.cluster.clients.programs import Program
 from tests.cluster.streams.test_port_forward import start
 
-# The client leaves its connections to the garbage collector; ``api`` sees to it that they go while the filter holds.
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
-
 
 @pytest.fixture
 def api(kubectl: Program) -> Iterator[Any]:
     with config.new_client_from_config(str(kubectl.kubeconfig)) as api_client:
         yield api_client
-    del api_client
-    gc.collect()
 
 
 def test_the_python_client_reaches_what_listens_on_the_pods_localhost(api: Any, kubectl: Program) -> None:
     start(kubectl)
     core = client.CoreV1Api(api)
+    threads = set(threading.enumerate())
     forward = portforward(core.connect_get_namespaced_pod_portforward, "p", kubectl.namespace, ports="9090")
     channel = forward.socket(9090)
     channel.setblocking(True)
@@ -39,5 +35,9 @@ def test_the_python_client_reaches_what_listens_on_the_pods_localhost(api: Any, 
     while piece := channel.recv(1024):
         answer += piece
     channel.close()
+    # The client leaves its socket open when the server has ended the stream.
+    for thread in set(threading.enumerate()) - threads:
+        thread.join(30)
+    forward.websocket.shutdown()
     assert answer.endswith(b"\r\n\r\nhello\n")
     assert forward.error(9090) is None
