@@ -86,7 +86,6 @@ class WatchHandler:
         async def run(send: Send) -> None:
             self.count += 1
             try:
-                await send(b"")
                 with trio.move_on_after(start.timeout_seconds), suppress(_KindRedefined):
                     revision = await self._send_existing(selected, start, encode, send)
                     await self._groups.follow(revision, encode, send, bookmarks=start.bookmarks)
@@ -100,6 +99,7 @@ class WatchHandler:
     async def _send_existing(self, selected: ObjectSelection, start: _Start, encode: _Encoder, send: Send) -> int:
         """Send the events that come before the changes, and return the revision after which these begin."""
         revision, existing = await run_fairly(self._beginning(selected, start))
+        await send(b"")  # not before: a client that has the response's head counts on seeing what it writes next
         for index in range(0, len(existing), _INITIAL_BATCH):
             await send(b"".join(encode.added(each) for each in existing[index : index + _INITIAL_BATCH]))
         if start.closing_bookmark:

@@ -118,6 +118,17 @@ async def test_initial_events_are_closed_by_a_bookmark_that_says_so(api: Api) ->
         assert mark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
+async def test_a_watch_sees_what_is_written_as_soon_as_its_response_has_begun(api: Api) -> None:
+    async with watching(api, f"{CONFIG_MAPS}?sendInitialEvents=false&resourceVersionMatch=NotOlderThan") as seen:
+
+        async def write_once() -> None:
+            seen.slow = None
+            await api.made("POST", CONFIG_MAPS, config_map("at-once"))
+
+        seen.slow = write_once
+        assert await seen.settle() == [("ADDED", "at-once")]
+
+
 async def test_a_watch_without_initial_events_starts_now(api: Api) -> None:
     await api.made("POST", CONFIG_MAPS, config_map("a"))
     query = "sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
