@@ -91,16 +91,19 @@ async def maintain_kubernetes_service(
     service_cidr: str,
 ) -> None:
     """Maintain the Service during one term of leadership, until cancelled. Writes only when something changed."""
+    settled: tuple[int, list[str]] | None = None  # the revision and the masters for which nothing was to be done
     while True:
         known, reached = store.members().members, {store.node_id, *store.status().connected}
         masters = [member.address for name, member in known.items() if name in reached]
         view = store.view()
-        plan = decide(view, masters, api_port, service_cidr)
-        try:
-            for txn in transactions(view, Key("Service", NAMESPACE, NAME), plan, clock.now(), names):
-                await leadership.propose(txn)
-        except Orchestr8Error as error:
-            _log.info("the Service of the masters is not written yet", why=error.message)
+        if settled != (view.revision, masters):
+            plan = decide(view, masters, api_port, service_cidr)
+            settled = None if plan.writes else (view.revision, masters)
+            try:
+                for txn in transactions(view, Key("Service", NAMESPACE, NAME), plan, clock.now(), names):
+                    await leadership.propose(txn)
+            except Orchestr8Error as error:
+                _log.info("the Service of the masters is not written yet", why=error.message)
         await trio.sleep(_LOOK_SECONDS)
 
 

@@ -104,6 +104,10 @@ class FakeImages:
         await self._verb("trust")
         self.trusted = wanted
 
+    async def folder(self) -> str:
+        await self._verb("folder")
+        return ""
+
     async def disk(self) -> DiskUse:
         await self._verb("disk")
         return self.use

@@ -49,7 +49,3 @@ class FakeStats:
             if state.id == container_id:
                 return ContainerStorage(writable_bytes=self.written.get(state.name, self.written.get(uid, 0)))
         return ContainerStorage()
-
-    async def image_folder(self) -> str:
-        await self._verb("image_folder")
-        return ""

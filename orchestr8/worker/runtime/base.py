@@ -51,10 +51,6 @@ class StatsReader(Protocol):
         """
         ...
 
-    async def image_folder(self) -> str:
-        """Return the folder with the images and the containers' own files, or "" if there is none."""
-        ...
-
 
 LABEL_POD_UID = "io.orchestr8.pod.uid"  # containers without this label are somebody else's and are never touched
 LABEL_POD_NAMESPACE = "io.orchestr8.pod.namespace"

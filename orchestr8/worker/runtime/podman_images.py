@@ -172,11 +172,15 @@ class PodmanImages:
         if await trio.to_thread.run_sync(self._files.set, registries):
             await reload_registries(self._socket_path)
 
-    async def disk(self) -> DiskUse:
+    async def folder(self) -> str:
+        """Return where Podman keeps images. It is asked once: the answer costs it as much as minutes of idling."""
         if not self._folder:
             self._folder = str((await self._client.call("GET", "/info")).json()["store"]["graphRoot"])
+        return self._folder
+
+    async def disk(self) -> DiskUse:
         try:
-            return await trio.to_thread.run_sync(disk_use, self._folder)
+            return await trio.to_thread.run_sync(disk_use, await self.folder())
         except OSError as error:  # for example because it is not mounted
             raise RuntimeFailed(f"{self._folder}: {error.strerror}") from error
 

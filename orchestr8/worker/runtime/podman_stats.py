@@ -58,10 +58,6 @@ class PodmanStats:
             self._paths[container_id] = _ContainerPaths(layer, log)
         return await trio.to_thread.run_sync(_storage, self._paths[container_id])
 
-    async def image_folder(self) -> str:
-        store = (await self._client.call("GET", "/info")).json().get("store") or {}
-        return str(store.get("graphRoot") or "")
-
     def forget(self, container_id: str) -> None:
         self._groups.pop(container_id, None)
         self._paths.pop(container_id, None)

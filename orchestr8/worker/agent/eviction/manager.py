@@ -186,7 +186,7 @@ class EvictionManager:
     async def _find_images(self) -> None:
         if not self._image_folder:
             try:
-                self._image_folder = await self._context.runtime.stats.image_folder()
+                self._image_folder = await self._context.runtime.images.folder()
             except (RuntimeUnavailable, RuntimeFailed):
                 return  # It is looked for again next time. Until then its file system is not watched.
 
