@@ -56,6 +56,10 @@ class ReadIndex:
         probe: Message = {"type": "read_probe", "term": term, "number": self._round}
         return [(peer, probe) for peer in self.voters if peer != ABSENT_VOTER] if self._in_round else []
 
+    def awaits(self, answer: Message) -> bool:
+        """Tell whether readers wait for the round that ``answer`` belongs to."""
+        return bool(self._in_round) and answer["number"] == self._round
+
     def receive_answer(self, peer: str, answer: Message) -> None:
         """Count a voter's answer, and release the readers once a majority has answered."""
         if answer["number"] == self._round:

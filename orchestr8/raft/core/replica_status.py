@@ -130,10 +130,12 @@ class ReplicaStatus:
         return self.core.leads() and not self._proposals and self.core.commit_index == last == self.core.last_sent[1]
 
     def is_redundant_acknowledgement(self, message: Message) -> bool:
-        """Tell whether ``message`` only acknowledges what this leader knows to be committed.
+        """Tell whether ``message`` only acknowledges what this leader knows to be committed or confirmed.
 
         Such a message can wait for the next round.
         """
+        if message["type"] == "read_probe_answer":
+            return not self.read_index.awaits(message)
         confirms = message["type"] == "next_node_idx" and message["success"] and message["term"] == self.term
         return bool(confirms and self.core.leads() and message["next_node_idx"] - 1 <= self.core.commit_index)
 
