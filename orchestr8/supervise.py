@@ -24,6 +24,8 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
 _SWITCH_SECONDS = 0.001  # how long a computing thread may keep the others waiting; Python's own limit is 5 ms
+# New objects between two garbage collections. With Python's 700, those of requests under way are walked repeatedly.
+_YOUNG_OBJECTS = 5_000
 
 
 class Notify(Protocol):
@@ -110,6 +112,7 @@ async def run_role(
     """
     # While a thread writes a snapshot, the event loop must not wait long for its turn after each system call.
     sys.setswitchinterval(_SWITCH_SECONDS)
+    gc.set_threshold(_YOUNG_OBJECTS, 3)
     # Code and a master's state stay for good, so the garbage collector need not look at them again.
     sockets = KeptSockets(environment.notify_socket, environment.sockets)
     lifetime = Lifetime(notifier(environment.notify_socket), at_ready=gc.freeze, sockets=sockets)

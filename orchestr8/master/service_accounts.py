@@ -8,7 +8,6 @@ Source: Kubernetes, "Managing Service Accounts", "Configure Service Accounts for
 from __future__ import annotations
 
 import datetime as dt
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -61,8 +60,7 @@ def issue(
     return TokenRequestStatus(token=token, expiration_timestamp=to_seconds(now) + dt.timedelta(seconds=seconds))
 
 
-@dataclass(frozen=True, slots=True)
-class VerifiedToken:
+class VerifiedToken(msgspec.Struct, frozen=True):
     """Hold the verified identity, and those of the requested audiences that the token is meant for."""
 
     identity: Identity

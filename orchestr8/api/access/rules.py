@@ -6,9 +6,10 @@ Rules add up and never forbid; ``*`` stands for all. Source: Kubernetes, "Using 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from itertools import product
 from math import prod
+
+import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.access.rbac import PolicyRule
@@ -18,8 +19,7 @@ ALL = "*"
 _RULES_AT_ONCE = 512  # so many of the held ones cost about as much as one case
 
 
-@dataclass(frozen=True, slots=True)
-class Attributes:
+class Attributes(msgspec.Struct, frozen=True):
     """Describe a request to authorize: a verb on a resource or, when ``resource`` is empty, on ``path``.
 
     ``node_selected`` is the node whose pods a list is limited to.

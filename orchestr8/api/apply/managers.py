@@ -8,9 +8,7 @@ hands of ``before-first-apply``.
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
-from dataclasses import dataclass
 from functools import reduce
 from typing import Any, Literal
 
@@ -34,8 +32,7 @@ _UPDATERS_AT_MOST = 10  # of more, the oldest become one
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FieldManager:
+class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
     """Identify who writes an object, how and when. ``api_version`` is the object's version as the writer sees it."""
 
     manager: str
@@ -95,7 +92,7 @@ def after_apply(
     check_unique(layout, config)
     unchanged = entries
     if not entries and live:
-        before = dataclasses.replace(writer, manager=_BEFORE, operation="Update", subresource="")
+        before = msgspec.structs.replace(writer, manager=_BEFORE, operation="Update", subresource="")
         entries = (before.entry(fields_of_value(layout, live, all_levels=True)),)
     mine, claimed = _fields_of(entries, writer), fields_of_value(layout, config)
     others = [(entry, _read(entry)) for entry in entries if not writer.owns(entry)]

@@ -6,9 +6,10 @@ token must be valid whenever one is sent, even beside a certificate: the certifi
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Mapping
 from urllib.parse import unquote
+
+import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import BadRequest, Unauthenticated
@@ -55,7 +56,7 @@ def with_default_group(identity: Identity) -> Identity:
     group = UNAUTHENTICATED if identity.user == ANONYMOUS else AUTHENTICATED
     if group in identity.groups:
         return identity
-    return dataclasses.replace(identity, groups=(*identity.groups, group))
+    return msgspec.structs.replace(identity, groups=(*identity.groups, group))
 
 
 def impersonate(identity: Identity, headers: Mapping[str, str], view: View) -> Identity:

@@ -6,12 +6,12 @@ clients send requests again: one that triggers a bug must not be able to stop on
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -91,7 +91,7 @@ class ApiHandler:
             with request_deadline(limits.HTTP_REQUEST_SECONDS):
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
-                request = dataclasses.replace(request, identity=identity)
+                request = msgspec.structs.replace(request, identity=identity)
                 target = await self._target(request.path)
                 flow = classify(request, target, self._deps.store.view())
                 if target is None:
@@ -253,7 +253,7 @@ class ApiHandler:
         """Handle unexpected errors of a stream too, which runs after ``handle`` has returned."""
         if isinstance(response, Response):
             return response
-        return dataclasses.replace(response, run=self._guard(request, response.run))
+        return msgspec.structs.replace(response, run=self._guard(request, response.run))
 
     def _guard(self, request: Request, run: Callable[[Any], Awaitable[None]]) -> Callable[[Any], Awaitable[None]]:
         async def guarded(client: Any) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import urllib.parse
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -43,16 +42,14 @@ class HttpError(Orchestr8Error):
         self.reason = reason
 
 
-@dataclass(frozen=True, slots=True)
-class ClientCertificate:
+class ClientCertificate(msgspec.Struct, frozen=True):
     """Hold the subject of a client certificate that TLS has verified."""
 
     common_name: str
     organizations: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(msgspec.Struct, frozen=True):
     """Identify who sent a request.
 
     ``groups`` contains system:authenticated once the request is authenticated; ``extra`` has further attributes.
@@ -61,7 +58,7 @@ class Identity:
     user: str
     groups: tuple[str, ...] = ()
     uid: str = ""
-    extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    extra: Mapping[str, tuple[str, ...]] = {}
 
 
 NOBODY = Identity("")
@@ -122,8 +119,7 @@ class Query:
 _NO_QUERY = Query()
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(msgspec.Struct, frozen=True):
     """Hold one HTTP request.
 
     ``path`` is decoded and has no query; the names of ``headers`` are in lower case. ``upgrade`` asks for a WebSocket,
@@ -133,7 +129,7 @@ class Request:
     method: str
     path: str
     query: Query = _NO_QUERY
-    headers: Mapping[str, str] = field(default_factory=dict)
+    headers: Mapping[str, str] = {}
     body: bytes = b""
     certificate: ClientCertificate | None = None
     remote: str = ""
@@ -154,8 +150,7 @@ class Request:
         return tuple(part.strip() for part in offered.split(",") if part.strip())
 
 
-@dataclass(frozen=True, slots=True)
-class Response:
+class Response(msgspec.Struct, frozen=True):
     """Hold a complete response."""
 
     status: int = 200
@@ -164,8 +159,7 @@ class Response:
     headers: Headers = ()
 
 
-@dataclass(frozen=True, slots=True)
-class EagerSend:
+class EagerSend(msgspec.Struct, frozen=True):
     """Send the parts of a stream, and let any task try that without waiting, between two calls.
 
     ``offer`` returns None when everything has left. Otherwise the next call must be with what it returns, even b"".
@@ -178,8 +172,7 @@ class EagerSend:
         return self.send(data)
 
 
-@dataclass(frozen=True, slots=True)
-class StreamResponse:
+class StreamResponse(msgspec.Struct, frozen=True):
     """Hold a response whose length is not known.
 
     ``run`` writes it, and is cancelled when the client disconnects or the server stops.
@@ -191,16 +184,14 @@ class StreamResponse:
     headers: Headers = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Relay:
+class Relay(msgspec.Struct, frozen=True):
     """Write the response of another server: ``begin`` takes its status and headers once, ``send`` its body."""
 
     begin: Callable[[int, Headers], Awaitable[None]]
     send: Send
 
 
-@dataclass(frozen=True, slots=True)
-class RelayedResponse:
+class RelayedResponse(msgspec.Struct, frozen=True):
     """Hold a response that another server gives, which must not look complete when it breaks off.
 
     ``run`` is like that of a ``StreamResponse``. ``headers`` are added to the server's own. ``status`` is what the
@@ -222,8 +213,7 @@ class ClientSocket(Protocol):
     async def send(self, message: bytes) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class SocketResponse:
+class SocketResponse(msgspec.Struct, frozen=True):
     """Hold a WebSocket that stays open until ``run`` returns.
 
     For a request that asked for SPDY, ``run`` gets plain bytes in pieces as they arrive. ``report_end`` tells the

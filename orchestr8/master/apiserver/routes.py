@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+
+import msgspec
 
 from orchestr8.api import kinds
 from orchestr8.api.kind import Kind
@@ -23,8 +24,7 @@ _PROXIED = re.compile(r"((?:/+[^/]+){7})(.*)", re.DOTALL)  # /api/v1/namespaces/
 NO_SUCH_RESOURCE = "the server could not find the requested resource"
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceTarget:
+class ResourceTarget(msgspec.Struct, frozen=True):
     """Say what a path refers to.
 
     An empty ``namespace`` means cluster scope, or all namespaces for a list; an empty ``name`` means the whole

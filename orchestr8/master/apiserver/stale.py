@@ -11,9 +11,10 @@ An operator of a cluster without a quorum can still see the last known state, an
 
 from __future__ import annotations
 
-import dataclasses
 from dataclasses import dataclass
 from typing import TypeVar
+
+import msgspec
 
 from orchestr8.master.apiserver.messages import AnyResponse, Headers, Request, SocketResponse
 
@@ -47,4 +48,4 @@ def with_headers(response: ResponseType, headers: Headers) -> ResponseType:
     """Add headers to a response. The response to a WebSocket has none."""
     if isinstance(response, SocketResponse):
         return response
-    return dataclasses.replace(response, headers=(*response.headers, *headers))
+    return msgspec.structs.replace(response, headers=(*response.headers, *headers))

@@ -6,8 +6,6 @@ Source: Kubernetes API conventions, "Response Status Kind".
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 import msgspec
 
 from orchestr8 import errors
@@ -41,8 +39,7 @@ _BY_CODE: dict[str, tuple[int, str]] = {
 _RETRY_AFTER_SECONDS = {errors.Unavailable.code: 1, errors.NotLeader.code: 1}
 
 
-@dataclass(frozen=True, slots=True)
-class StatusSubject:
+class StatusSubject(msgspec.Struct, frozen=True):
     """Name the object that a Status is about; any part may be unknown. ``kind`` is the plural, as in Kubernetes."""
 
     name: str = ""

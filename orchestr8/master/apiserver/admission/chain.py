@@ -8,8 +8,9 @@ object that has changed meanwhile is admitted again.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from typing import Any
+
+import msgspec
 
 from orchestr8.api import validation
 from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding
@@ -32,8 +33,7 @@ from orchestr8.master.apiserver.routes import PROXY, ResourceTarget, split_proxy
 from orchestr8.store.view import View
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionChain:
+class AdmissionChain(msgspec.Struct, frozen=True):
     """Admit one request."""
 
     deps: ApiDeps
@@ -104,10 +104,14 @@ class AdmissionChain:
     async def _mutate(self, review: AdmissionReview, view: View) -> tuple[Any, Sequence[str]]:
         """Return the object as policies and then webhooks change it, and their warnings. Raises HttpError."""
         policy_results: PolicyResults = {}
-        review = replace(review, new=await apply_mutating_policies(self.deps, view, review, policy_results))
+        review = msgspec.structs.replace(
+            review, new=await apply_mutating_policies(self.deps, view, review, policy_results)
+        )
         changed, warnings = await call_mutating_webhooks(self.deps, view, review)
         if policy_results and changed != review.new:
-            changed = await apply_mutating_policies(self.deps, view, replace(review, new=changed), policy_results)
+            changed = await apply_mutating_policies(
+                self.deps, view, msgspec.structs.replace(review, new=changed), policy_results
+            )
         return changed, warnings
 
     async def _finish(

@@ -7,7 +7,6 @@ about.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any
@@ -192,7 +191,7 @@ def _check_host_addresses(request: AdmissionRequest) -> tuple[str, ...]:
         settings.cluster_settings(view), view.list(Node) if service else (), api, request.context.master_addresses_fn()
     )
     old_problems = {
-        problem for _, problem in _address_problems(dataclasses.replace(request, new=request.old), reserved)
+        problem for _, problem in _address_problems(msgspec.structs.replace(request, new=request.old), reserved)
     }
     for field, problem in _address_problems(request, reserved):
         if problem not in old_problems:

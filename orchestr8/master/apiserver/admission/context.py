@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Literal
+
+import msgspec
 
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.master import settings
@@ -16,8 +17,7 @@ from orchestr8.names import NameGenerator
 from orchestr8.store.view import View
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionContext:
+class AdmissionContext(msgspec.Struct, frozen=True):
     """Hold the context of a request: the time, the user, and the names and addresses that belong to the masters."""
 
     now: dt.datetime
@@ -31,16 +31,14 @@ class AdmissionContext:
         return self.ranges.with_ipv6(settings.cluster_settings(view).spec.network.service_cidr_v6)
 
 
-@dataclass(frozen=True, slots=True)
-class Admitted:
+class Admitted(msgspec.Struct, frozen=True):
     """Hold an admitted object and the warnings for the client."""
 
     obj: Any
     warnings: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionRequest:
+class AdmissionRequest(msgspec.Struct, frozen=True):
     """Describe one write to the checks.
 
     ``old`` is None for CREATE and ``new`` is None for DELETE; both have their defaults.

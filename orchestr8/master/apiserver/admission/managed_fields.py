@@ -7,7 +7,6 @@ this is why the managers are recorded before a new object is completed.
 
 from __future__ import annotations
 
-import dataclasses
 import datetime as dt
 from functools import lru_cache
 from typing import Any
@@ -111,7 +110,7 @@ async def resolve_other_versions(
     if new is old or not local_conversion.has_conversion_webhook(kind):
         return new
     for version in kind.schemas:
-        other = dataclasses.replace(target, kind=kind_in_version(kind, version))
+        other = msgspec.structs.replace(target, kind=kind_in_version(kind, version))
         api_version = other.kind.api_version
         if version == kind.version or all(entry.api_version != api_version for entry in entries):
             continue

@@ -20,6 +20,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Generic, TypeVar
 
+import msgspec
+
 from orchestr8 import limits
 from orchestr8.errors import TooManyRequests
 
@@ -46,8 +48,7 @@ _WEIGHTS = {
 }  # their shares when every level wants more time than there is
 
 
-@dataclass(frozen=True, slots=True)
-class RequestFlow:
+class RequestFlow(msgspec.Struct, frozen=True):
     """Say in which queue a request waits: by priority level, then by user."""
 
     level: PriorityLevel

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -53,7 +53,7 @@ class StreamLimiter:
                 if not self._open[identity.user]:
                     del self._open[identity.user]
 
-        return dataclasses.replace(response, run=counting)
+        return msgspec.structs.replace(response, run=counting)
 
 
 class StreamReauthorizer:
@@ -83,7 +83,7 @@ class StreamReauthorizer:
                 with trio.move_on_after(_REPORT_SECONDS):
                     await report_end(stream.lost)
 
-        return dataclasses.replace(response, run=bounded)
+        return msgspec.structs.replace(response, run=bounded)
 
     async def run(self) -> None:
         """Check all streams every few seconds, until cancelled; other tasks run in between."""

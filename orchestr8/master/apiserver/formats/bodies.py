@@ -7,10 +7,10 @@ heartbeats. YAML is only accepted when it is short: clients convert it to JSON t
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -28,8 +28,7 @@ T = TypeVar("T")
 _YAML_THREADS = trio.CapacityLimiter(2)
 
 
-@dataclass(frozen=True, slots=True)
-class Body:
+class Body(msgspec.Struct, frozen=True):
     """Hold the value of a body, and the paths of keys that it has twice."""
 
     value: Any

@@ -7,7 +7,6 @@ written, an error still becomes a proper Status.
 
 from __future__ import annotations
 
-import dataclasses
 import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
@@ -15,6 +14,7 @@ from http import HTTPStatus
 from typing import Protocol
 
 import h11
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -131,7 +131,7 @@ class HttpConnection:
             return False
         if isinstance(response, StreamResponse):
             if head.method == b"HEAD":  # a HEAD must not wait for a body without an end
-                response = dataclasses.replace(response, run=_nothing)
+                response = msgspec.structs.replace(response, run=_nothing)
             await self._write_stream(response)
         elif isinstance(response, Response):
             await self._write(response)
@@ -169,7 +169,7 @@ class HttpConnection:
         if has_body(head):
             self._server.check_before_body(request)
             self._authenticated()
-        return dataclasses.replace(request, body=await self._read_body(head, reserve))
+        return msgspec.structs.replace(request, body=await self._read_body(head, reserve))
 
     def _to_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Request:
         return build_request(method, target, headers, body, self._certificate, self._remote)

@@ -65,7 +65,10 @@ async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Reques
     head += codec.encode(page.meta) + b',"items":['
     items = [each.json for each in page.stored]
     if sum(map(len, items)) <= _SINGLE_WRITE_BYTES:
-        return Response(body=b"".join((head, b",".join(items), b"]}")))
+        items = items or [b""]
+        items[0] = head + items[0]  # so that the whole is copied only once
+        items[-1] += b"]}"
+        return Response(body=b",".join(items))
 
     async def write(send: Send) -> None:
         chunk, size_bytes = [head], 0

@@ -6,11 +6,11 @@ the other subresources in subresources.py.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
 from orchestr8.api import codec, deletion
@@ -109,10 +109,10 @@ class ObjectHandler:
         except AlreadyExists:
             if not isinstance(obj, ClusterSettings):
                 raise
-        existing = dataclasses.replace(target, name=obj.metadata.name)
+        existing = msgspec.structs.replace(target, name=obj.metadata.name)
         set_values = _propose_in_thread(request, partial(cluster_settings.create_settings, sent=obj))
         response = await self._change(existing, request, options, warnings, set_values)
-        return dataclasses.replace(response, status=201)
+        return msgspec.structs.replace(response, status=201)
 
     async def _create(
         self, target: ResourceTarget, request: Request, options: WriteOptions, warnings: list[str], obj: Object

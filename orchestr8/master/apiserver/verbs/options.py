@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+import msgspec
 
 from orchestr8.api import codec
 from orchestr8.api.apply.managers import FieldManager
@@ -22,8 +23,7 @@ _WARNING_CHARS = 512
 _MANAGER_CHARS = 128
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOptions:
+class WriteOptions(msgspec.Struct, frozen=True):
     """Hold the options of a write; ``validation`` is Strict, Warn or Ignore."""
 
     dry_run: bool

@@ -7,10 +7,10 @@ that writes nothing ("not found", "nothing to change", a conflict) is only retur
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
 from orchestr8.api import codec
@@ -35,8 +35,7 @@ _ATTEMPTS = 8
 _FINAL = (BadRequest, HttpError)  # a newer state would not help; a webhook that has refused is not asked again
 
 
-@dataclass(frozen=True, slots=True)
-class Written:
+class Written(msgspec.Struct, frozen=True):
     """Hold the object as it is now, or as it was before its deletion (``gone``), and its JSON."""
 
     obj: Any
@@ -52,8 +51,7 @@ REMOVED = Removed()
 Charges = Callable[[View], tuple[Object, ...]]
 
 
-@dataclass(frozen=True, slots=True)
-class ChargedWrite:
+class ChargedWrite(msgspec.Struct, frozen=True):
     """Hold a change that is charged to something that other writes use too, such as a disruption budget.
 
     ``charges(view)`` returns the charged objects as they shall be, with the resourceVersion that they were read with;

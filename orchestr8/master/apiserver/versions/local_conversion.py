@@ -10,7 +10,6 @@ Source: Kubernetes, "Versions in CustomResourceDefinitions" and the section on d
 
 from __future__ import annotations
 
-import dataclasses
 from functools import lru_cache
 from typing import Any, TypeGuard
 
@@ -123,7 +122,7 @@ def stored_target(target: ResourceTarget) -> ResourceTarget:
     """Return ``target`` with the kind in its stored version, in which admission, webhooks and field managers work."""
     if target.kind.conversion is None:
         return target
-    return dataclasses.replace(target, kind=kinds.by_name(target.kind.kind), requested_kind=target.kind)
+    return msgspec.structs.replace(target, kind=kinds.by_name(target.kind.kind), requested_kind=target.kind)
 
 
 def read_request_object(target: ResourceTarget, value: dict[str, Any]) -> tuple[Any, list[str]]:
@@ -163,13 +162,13 @@ def translate_response(target: ResourceTarget, response: AnyResponse) -> AnyResp
         return response
     value = msgspec.json.decode(response.body)
     if value["kind"] == target.kind.kind:
-        return dataclasses.replace(
+        return msgspec.structs.replace(
             response, body=msgspec.json.encode(_in_requested_version(target.requested_kind, value))
         )
     if value["kind"] == target.kind.list_kind:
         items = [_in_requested_version(target.requested_kind, item) for item in value["items"]]
         value = {**value, "apiVersion": target.requested_kind.api_version, "items": items}
-    return dataclasses.replace(response, body=msgspec.json.encode(value))
+    return msgspec.structs.replace(response, body=msgspec.json.encode(value))
 
 
 def _in_requested_version(kind: Kind, value: dict[str, Any]) -> dict[str, Any]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import h11
+import msgspec
 import pytest
 import trio
 import trio.testing
@@ -400,8 +400,8 @@ async def test_on_a_connection_that_has_seen_the_like_a_request_means_the_same(a
         server.requests.clear()
         await used.send(asked)
         assert await whole_answer(used.stream) == expected
-    assert [dataclasses.replace(each, query=each.query.raw) for each in server.requests] == [
-        dataclasses.replace(each, query=each.query.raw) for each in seen
+    assert [msgspec.structs.replace(each, query=each.query.raw) for each in server.requests] == [
+        msgspec.structs.replace(each, query=each.query.raw) for each in seen
     ]
 
 

@@ -7,7 +7,6 @@ Source: Kubernetes, "Mutating Admission Policy".
 
 from __future__ import annotations
 
-import dataclasses
 from functools import partial
 from itertools import groupby
 from typing import Any
@@ -48,7 +47,7 @@ async def apply_mutating_policies(deps: ApiDeps, view: View, review: AdmissionRe
     for version, version_cases in groupby(cases, key=lambda case: case.version):
         converted = await review_in_version(deps, review, version)
         new = await run_within_cpu_limit(partial(_apply_policies, list(version_cases), converted, results), subject)
-        review = dataclasses.replace(review, new=await convert_back(deps, review, converted, new))
+        review = msgspec.structs.replace(review, new=await convert_back(deps, review, converted, new))
     return review.new
 
 
@@ -59,7 +58,7 @@ def _apply_policies(
         key = case.binding.metadata.name, (case.params or {}).get("metadata", {}).get("uid", "")
         if key in results and (case.policy.spec.reinvocation_policy != "IfNeeded" or results[key] == review.new):
             continue
-        review = dataclasses.replace(review, new=_apply_policy(case, review, check_cpu_time))
+        review = msgspec.structs.replace(review, new=_apply_policy(case, review, check_cpu_time))
         results[key] = review.new
     return review.new
 
@@ -72,7 +71,7 @@ def _apply_policy(case: _Case, review: AdmissionReview, check_cpu_time: CheckCpu
         for mutation in case.policy.spec.mutations if variables is not None else ():
             check_cpu_time()
             new = _apply_mutation(mutation, current, {**(variables or {}), "object": current.object})
-            current = dataclasses.replace(current, new=new)
+            current = msgspec.structs.replace(current, new=new)
     except EvaluationFailed as error:
         if case.policy.spec.failure_policy == "Ignore":
             return review.new

@@ -5,10 +5,10 @@ Source: Kubernetes, "Dynamic Admission Control", AdmissionReview v1.
 
 from __future__ import annotations
 
-import dataclasses
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal
+
+import msgspec
 
 from orchestr8.api import codec
 from orchestr8.api.custom.kind import CustomKind, kind_in_version
@@ -24,8 +24,7 @@ Operation = Literal["CONNECT", "CREATE", "DELETE", "UPDATE"]
 _OPTIONS = {"CREATE": "CreateOptions", "UPDATE": "UpdateOptions", "DELETE": "DeleteOptions"}
 
 
-@dataclass(frozen=True)
-class AdmissionReview:
+class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
     """Hold one request for review.
 
     ``old`` is None for CREATE and ``new`` is None for DELETE. ``namespace`` is the Namespace of a namespaced object, if
@@ -115,8 +114,8 @@ async def review_in_version(deps: ApiDeps, review: AdmissionReview, version: str
     ]  # a Scale has no other version
     converted = iter(await convert(deps, kind, objects, version))
     old, new = (next(converted) if isinstance(each, CustomObject) else each for each in (review.old, review.new))
-    target = dataclasses.replace(review.target, kind=kind_in_version(kind, version))
-    return dataclasses.replace(review, target=target, old=old, new=new, requested=kind)
+    target = msgspec.structs.replace(review.target, kind=kind_in_version(kind, version))
+    return msgspec.structs.replace(review, target=target, old=old, new=new, requested=kind)
 
 
 async def convert_back(deps: ApiDeps, review: AdmissionReview, converted_review: AdmissionReview, new: Any) -> Any:

@@ -6,7 +6,6 @@ Source: Kubernetes, "Dynamic Admission Control".
 
 from __future__ import annotations
 
-import dataclasses
 from typing import Any
 
 import msgspec
@@ -79,7 +78,7 @@ async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionRev
             warnings += response.warnings
             patched = _patched(webhook, converted, response)
             if patched is not None and patched != converted.new:
-                review = dataclasses.replace(review, new=await convert_back(deps, review, converted, patched))
+                review = msgspec.structs.replace(review, new=await convert_back(deps, review, converted, patched))
                 changed_after.update(range(index))
     return review.new, warnings
 

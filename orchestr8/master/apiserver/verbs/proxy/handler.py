@@ -6,7 +6,6 @@ can only reach what other pods can reach there, and nothing that belongs to a ma
 
 from __future__ import annotations
 
-import dataclasses
 import math
 import random
 import ssl
@@ -15,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from weakref import WeakValueDictionary
 
 import h11
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -65,7 +65,7 @@ class ProxyHandler:
         if request.upgrade:
             raise HttpError(400, "BadRequest", "WebSockets are not proxied: use port-forward")
         proxied_name = parse_proxy_target(target.name)
-        backend = await self._backend(dataclasses.replace(target, name=proxied_name.name), proxied_name)
+        backend = await self._backend(msgspec.structs.replace(target, name=proxied_name.name), proxied_name)
         prefix, path = map(fronts.quote_path, split_proxy_path(request.path))
         query = f"?{request.query.raw}" if request.query.raw else ""
         if not path and request.method in ("GET", "HEAD"):  # otherwise relative links would miss the pod
