@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import itertools
+import json
 import os
 import signal
 import ssl
@@ -24,6 +25,17 @@ ORCHESTR8 = str(Path(sys.executable).with_name("orchestr8"))
 HOST = f"127.{64 + os.getpid() // 65536 % 64}.{os.getpid() // 256 % 256}.{os.getpid() % 256 or 1}"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CONNECTIONS = 80  # of who floods: more than may wait for him
+PODS = "/api/v1/namespaces/default/pods"
+# It takes milliseconds to read, and is too short for a thread. Of cheap requests a master serves all without a queue.
+COSTLY = json.dumps(
+    {
+        "metadata": {"name": "costly"},
+        "spec": {
+            "containers": [{"name": "c", "image": "a"}],
+            "tolerations": [{"key": f"k{number}"} for number in range(700)],
+        },
+    }
+)
 GETS = 20
 START_SECONDS = 120
 
@@ -127,7 +139,7 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
     async def ask_for_ever(number: int, client: Client) -> None:
         for index in itertools.count():
             if index % 8:
-                status, headers = await client.ask("GET", "/apis/rbac.authorization.k8s.io/v1/clusterroles")
+                status, headers = await client.ask("POST", f"{PODS}?dryRun=All", COSTLY)
             else:
                 name = f"m-{number}-{index}"
                 status, headers = await client.ask("POST", CONFIG_MAPS, f'{{"metadata": {{"name": "{name}"}}}}')
@@ -142,14 +154,15 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
             for number in range(CONNECTIONS):
                 nursery.start_soon(flood, number, mallory.again())
             await refused.wait()
-            before = status_counts[200] + status_counts[201]
+            before = status_counts[201]
             served = 0
             while served < GETS:
                 status, _ = await alice.ask("GET", f"{CONFIG_MAPS}/a")
                 assert status != 429, "somebody else was to wait"
                 served += status == 200
-            meanwhile = status_counts[200] + status_counts[201] - before
+            meanwhile = status_counts[201] - before
             nursery.cancel_scope.cancel()
     await alice.close()
     assert waits == {"1"}
+    assert status_counts.keys() <= {201, 429, 503, 504} and status_counts[201], status_counts
     assert meanwhile / GETS < CONNECTIONS, "others wait for all that he asks"
