@@ -16,11 +16,14 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import trio
 
+_MONITOR_SECONDS = 2.0
+_MONITOR_POLL_SECONDS = 0.01
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 
 
@@ -156,12 +159,18 @@ def _read_oom_kills(counter: Path | None) -> int | None:
 def end_exec_monitor(session_id: str) -> None:
     """End the sleep of the session's monitor, a child of the first one, so that it cleans up.
 
-    The session must have ended.
+    The session must have ended. On a busy host that child may not exist yet, or get the signal before it sleeps: so
+    this goes on until it has become the program that cleans up.
     """
-    monitors = list(_exec_monitors(session_id))
-    for pid in monitors:
-        if _parent(pid) in monitors:
+    deadline = time.monotonic() + _MONITOR_SECONDS
+    sleepers: list[int] = []
+    while time.monotonic() < deadline and (monitors := list(_exec_monitors(session_id))):
+        signalled, sleepers = sleepers, [pid for pid in monitors if _parent(pid) in monitors]
+        if signalled and not sleepers:
+            return
+        for pid in sleepers:
             _signal(pid, signal.SIGTERM)
+        time.sleep(_MONITOR_POLL_SECONDS)
 
 
 def kill_exec_monitors(container_id: str) -> None:

@@ -28,7 +28,7 @@ from orchestr8.worker.runtime.base import (
 from orchestr8.worker.runtime.image_store import ImagePullFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
-from orchestr8.worker.runtime.processes import CGROUP_ROOT
+from orchestr8.worker.runtime.processes import CGROUP_ROOT, is_conmon
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"
@@ -71,11 +71,7 @@ def cgroup_file(pid: int, v1_controller: str, v1_name: str, v2_name: str) -> str
 
 
 def conmons() -> set[int]:
-    return {
-        int(entry.name)
-        for entry in Path("/proc").iterdir()
-        if entry.name.isdigit() and (entry / "comm").exists() and (entry / "comm").read_text().strip() == "conmon"
-    }
+    return {int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit() and is_conmon(int(entry.name))}
 
 
 async def test_limits_are_really_set_in_the_cgroup() -> None:
@@ -224,7 +220,7 @@ async def test_commands_leave_no_monitor_behind_and_removal_does_not_wait_for_th
                     pass
                 assert await session.exit_code() == 0
         with trio.fail_after(10):
-            while conmons() != before:  # noqa: ASYNC110
+            while conmons() - before:  # noqa: ASYNC110
                 await trio.sleep(0.05)
         began = trio.current_time()
         await runtime.remove_sandbox(sandbox.id)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -40,3 +42,22 @@ async def test_a_container_may_be_forgotten_before_its_watch_has_begun(process: 
         watched.add("c", process.pid, process.pid)
         watched.forget("c")
     assert not ends
+
+
+def test_a_monitor_that_misses_the_first_signal_is_ended_all_the_same(monkeypatch) -> None:
+    monkeypatch.setattr(processes, "_MONITOR_SECONDS", 60)
+    script = """
+import os, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("the session has ended", flush=True)
+if os.fork():
+    os.wait()
+else:
+    print(sum(bool(signal.sigtimedwait([signal.SIGTERM], 20)) for _ in range(2)))
+"""
+    session = f"session-of-{os.getpid()}"
+    command = ["conmon", "-c", script, "--exec-attach", session]
+    with subprocess.Popen(command, executable=sys.executable, stdout=subprocess.PIPE) as monitor:
+        monitor.stdout.readline()
+        processes.end_exec_monitor(session)
+        assert monitor.stdout.read() == b"2\n"
