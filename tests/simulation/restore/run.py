@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from random import Random
 
 import trio
-from trio.testing import MockClock
 
 from orchestr8 import limits
 from orchestr8.backup.folder import BackupEntry
@@ -23,6 +22,7 @@ from orchestr8.errors import Conflict, Expired, OutcomeUnknown, Unavailable
 from orchestr8.names import NameGenerator
 from orchestr8.store.command import Key
 from orchestr8.store.state import State
+from tests.simulation import steady
 from tests.simulation.raft.cluster import EXPECTED, Cluster, put, running
 from tests.simulation.story import Violation
 
@@ -130,7 +130,9 @@ async def _life(seed: int) -> Seen:
                 yield chunk
 
         async def save() -> BackupEntry:
-            seen.saved.append(_objects(cluster.stores[restoring].view()))
+            with trio.fail_after(5.0):
+                await store.read_barrier()  # as BackupManager.create does: a follower may lag
+            seen.saved.append(_objects(store.view()))
             await trio.sleep(random.uniform(0.0, 0.3))
             return BackupEntry(name="before", bytes=0)
 
@@ -148,7 +150,8 @@ async def _life(seed: int) -> Seen:
             nursery.start_soon(_disturb, cluster, seen, restoring)
             try:
                 dump = VerifiedDump(len(chunks), kept.digest(), read)
-                await put_in_place(cluster.stores[restoring], dump, save, NameGenerator(random), tell)
+                store = cluster.stores[restoring]
+                await put_in_place(store, dump, save, NameGenerator(random), tell)
                 seen.outcome = "done"
             except (Conflict, Unavailable):
                 seen.outcome = "refused"
@@ -187,7 +190,4 @@ def judge(seen: Seen, restored: dict[str, int], kept: dict[str, int], revision: 
 
 def run(seed: int) -> Seen:
     """Run one seed. Raise Violation or whatever the code under test raised."""
-    # trio shuffles its tasks by chance of its own: with this seam a seed gives the same order again.
-    trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[attr-defined]
-    trio._core._run._r = Random(seed)  # type: ignore[attr-defined]
-    return trio.run(_life, seed, clock=MockClock(autojump_threshold=0))
+    return steady.run(lambda: _life(seed), seed)
