@@ -31,10 +31,11 @@ def filled(page: str, results: Mapping[str, Any]) -> str:
 
 
 def _row(line: str, figures: Mapping[str, Any]) -> str:
-    name, target, *_, others, bounds = (cell.strip() for cell in line.strip("|").split("|"))
+    name, *rest = (cell.strip() for cell in line.strip("|").split("|"))
     figure = figures.get(name)
     if figure is None:
         return line
+    target, *_, others, bounds = rest
     met = {None: "", True: "yes", False: "**no**"}[figure["met"]]
     series = [figure["peer"], *figure["beside"]] if figure["peer"] else figure["beside"]
     beside = "; ".join(f"{each['label']} {spread(each['values'], figure['unit'])}" for each in series)

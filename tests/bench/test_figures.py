@@ -70,6 +70,7 @@ def test_the_page_takes_figures_from_a_run_and_keeps_the_words_around_them() -> 
             "|---|---|---|---|---|---|---|",
             "| a | <= 0.1 s | **9 s** | yes |  | peer 5 s | the disk |",
             "| not measured | <= 1 s | **0.5 s** | yes |  |  | nothing |",
+            "| a narrow table | 1 |",
         ]
     )
     figure = Figure("a", "s", [0.2], target=0.1, beside=[Series("bare", [0.15])])
