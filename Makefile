@@ -14,7 +14,7 @@ BIN := $(VENV)/bin
 
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
-TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs
+TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server
 BENCH_PACKAGES := wrk etcd-server
 
 .PHONY: demo demo-down test check bench bench-api bench-node bench-store kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
@@ -83,7 +83,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/kubernetes-client
+test-packages: .tmp/kubernetes-client .tmp/kubernetes-server
 	@.ci/packages $(TEST_PACKAGES)
 
 # Debian's own kubectl, an old one: only unpacked, because a host may have another in its place.

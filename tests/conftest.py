@@ -6,8 +6,12 @@ Programs under test can be interrupted, also when the tests run as a job in a sh
 from __future__ import annotations
 
 import signal
+from collections.abc import Iterator
 
+import pytest
 from hypothesis import HealthCheck, settings
+
+from tests.kubernetes.server import Server
 
 settings.register_profile(
     "orchestr8",
@@ -19,3 +23,10 @@ settings.register_profile(
 settings.load_profile("orchestr8")
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.fixture(scope="session")
+def kubernetes_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    """Kubernetes' own API server on 127.0.0.1. All tests share it: each uses names or a namespace of its own."""
+    with Server(tmp_path_factory.mktemp("kubernetes")) as server:
+        yield server

@@ -3,9 +3,10 @@
     with Server(folder) as server:
         kubectl("--kubeconfig", server.kubeconfig, "get", "namespaces")
 
-Admission, RBAC and all other settings are Kubernetes' defaults. Neither controllers nor a scheduler run. It listens on
-127.0.0.1; with ``address`` on another one of the network namespace that the caller has entered. ``make
-kubernetes-server`` installs it, Debian's etcd-server is the store; the two speak without TLS.
+Privileged pods are allowed, as by every installer; admission, RBAC and all other settings are Kubernetes' defaults.
+Neither controllers nor a scheduler run. It listens on 127.0.0.1; with ``address`` on another one of the network
+namespace that the caller has entered. ``make kubernetes-server`` installs it, Debian's etcd-server is the store; the
+two speak without TLS.
 """
 
 from __future__ import annotations
@@ -57,6 +58,10 @@ class Server:
     def pid(self) -> int:
         return self._processes[1].pid
 
+    def api(self) -> Api:
+        """Return a client that asks as the administrator."""
+        return Api(_here, self.kubeconfig)
+
     def versions(self) -> str:
         etcd = subprocess.run(["etcd", "--version"], capture_output=True, text=True, check=True).stdout.split()[2]
         kubernetes = subprocess.run([PROGRAM, "--version"], capture_output=True, text=True, check=True).stdout.split()
@@ -84,14 +89,15 @@ class Server:
             f"--advertise-address={self._address}",
             f"--service-cluster-ip-range={_SERVICES}",
             "--authorization-mode=Node,RBAC",
+            "--allow-privileged",
             *(f"--tls-cert-file={self._folder}/tls.crt", f"--tls-private-key-file={self._folder}/tls.key"),
             *(f"--client-ca-file={self._folder}/ca.crt", f"--token-auth-file={self._folder}/tokens.csv"),
             f"--service-account-issuer={self.url}",
             f"--service-account-key-file={self._folder}/ca.crt",
             f"--service-account-signing-key-file={self._folder}/ca.key",
         )
-        api = Api(_here, self.kubeconfig)
-        until("kube-apiserver is ready", lambda: self._is_ready(api), holds=bool, seconds=60, step=0.1)
+        api = self.api()
+        until("kube-apiserver is ready", lambda: self._is_ready(api), holds=bool, seconds=120, step=0.1)
 
     def _is_ready(self, api: Api) -> bool:
         """Tell whether the server is ready and pods can be made, too.
