@@ -30,13 +30,22 @@ def version(root: Path = ROOT) -> str:
     exec((root / STAMP).read_text(), stamped)
     if not stamped["VERSION"].endswith("+source"):
         return stamped["VERSION"]
-    commit = _git(root, "log", "-1", "--format=%ct %H").split() if (root / ".git").exists() else []
-    if not commit:
+    head = _git(root, "log", "-1", "--format=%ct %H").split() if (root / ".git").exists() else []
+    if not head:
         newest = max(file.stat().st_mtime for file in _files(root))
         return f"{SERIES}.{_digits(newest)}+files.{_digest(root)}"
-    name = f"{SERIES}.{_digits(int(commit[0]))}+g{commit[1][:8]}"
+    name = f"{SERIES}.{_digits(int(head[0]))}+g{head[1][:8]}"
     changed = _git(root, "status", "--porcelain", "--untracked-files=all", "--", *_BUILT_FROM)
     return f"{name}.changed.{_digest(root)}" if changed else name
+
+
+def commit(root: Path = ROOT) -> str:
+    """Return the whole name of the commit that is built, or "" without git."""
+    stamped: dict[str, str] = {}
+    exec((root / STAMP).read_text(), stamped)
+    if not stamped["VERSION"].endswith("+source") or not (root / ".git").exists():
+        return stamped.get("COMMIT", "")
+    return _git(root, "rev-parse", "HEAD").strip()
 
 
 class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
@@ -47,7 +56,7 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
             return
         self._folder = tempfile.TemporaryDirectory()
         stamp = Path(self._folder.name, "version.py")
-        stamp.write_text(f'"""Which build this is."""\n\nVERSION = "{self.metadata.version}"\n')
+        stamp.write_text(f'"""Name this build."""\n\nVERSION = "{self.metadata.version}"\nCOMMIT = "{commit()}"\n')
         build_data["force_include"][str(stamp)] = STAMP
 
 

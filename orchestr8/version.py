@@ -1,3 +1,4 @@
-"""Name this build. A build replaces this file by one line (hatch_build.py)."""
+"""Name this build. A build replaces this file (hatch_build.py)."""
 
 VERSION = "0.1.1+source"
+COMMIT = ""

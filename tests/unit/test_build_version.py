@@ -12,6 +12,7 @@ import pytest
 from packaging.version import Version
 
 import hatch_build
+from orchestr8 import build_info
 
 RELEASED = Version("0.1.0")
 SEMANTIC = re.compile(r"\d+\.\d+\.\d+(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?")
@@ -39,6 +40,8 @@ def commit(tree: Path, day: int) -> str:
 def test_a_clone_is_built_as_its_commit_and_what_was_changed_since(tree: Path) -> None:
     first, first_version = commit(tree, 1), hatch_build.version(tree)
     assert first_version == f"0.1.20300101100000+g{first}"
+    assert re.fullmatch(f"{first}[0-9a-f]{{32}}", hatch_build.commit(tree))
+    assert build_info.date(first_version) == "2030-01-01T10:00:00Z"
     (tree / "README.md").write_text("is in no program")
     assert hatch_build.version(tree) == first_version
     changed = set()
@@ -61,6 +64,6 @@ def test_files_without_git_are_told_apart_by_what_they_hold(tree: Path) -> None:
 
 
 def test_what_was_built_once_keeps_its_version(tree: Path) -> None:
-    (tree / "orchestr8" / "version.py").write_text('VERSION = "0.1.5+gabc"\n')
+    (tree / "orchestr8" / "version.py").write_text('VERSION = "0.1.5+gabc"\nCOMMIT = "abcdef"\n')
     commit(tree, 1)
-    assert hatch_build.version(tree) == "0.1.5+gabc"
+    assert (hatch_build.version(tree), hatch_build.commit(tree)) == ("0.1.5+gabc", "abcdef")

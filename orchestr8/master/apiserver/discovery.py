@@ -14,10 +14,11 @@ from typing import Any
 
 import msgspec
 
-from orchestr8 import __version__
+from orchestr8 import __version__, build_info
 from orchestr8.api import openapi
 from orchestr8.api.custom.kind import CustomKind, version_sort_key
 from orchestr8.api.kind import Kind, Subresource
+from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -70,6 +71,8 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN) -> Response | No
             return Response(body=_openapi_v3_document(served, group, version))
         case ["openapi", "v2"] if _OPENAPI_V2_ACCEPTED in request.headers.get("accept", ""):
             return Response(body=_openapi_v2_document(served), content_type=_OPENAPI_V2_TYPE)
+        case ["openapi", "v2"]:
+            return Response(body=_swagger(served))
         case ["openapi", *_]:
             raise NotFound(NO_SUCH_RESOURCE)
     return None
@@ -100,9 +103,9 @@ def _version() -> dict[str, str]:
         "major": str(_API_MAJOR),
         "minor": str(_API_MINOR),
         "gitVersion": f"v{_API_MAJOR}.{_API_MINOR}.0+orchestr8-{__version__.replace('+', '.')}",
-        "gitCommit": "",
-        "gitTreeState": "clean",
-        "buildDate": "1970-01-01T00:00:00Z",
+        "gitCommit": build_info.commit(),
+        "gitTreeState": "dirty" if ".changed." in __version__ else "clean",
+        "buildDate": build_info.date(__version__),
         "goVersion": "",
         "compiler": "",
         "platform": f"linux/{machine}",
@@ -125,6 +128,11 @@ def _custom(served: ServedKinds, group: str, version: str) -> list[CustomKind]:
 @lru_cache(_CACHED_DOCUMENTS)
 def _openapi_v3_index(served: ServedKinds) -> bytes:
     return msgspec.json.encode(openapi.index(served.custom))
+
+
+@lru_cache(1)  # it has megabytes
+def _swagger(served: ServedKinds) -> bytes:
+    return swagger.text(served.custom)
 
 
 @lru_cache(_CACHED_DOCUMENTS)
@@ -233,10 +241,10 @@ def _aggregated_subresource(sub: Subresource) -> dict[str, Any]:
 
 @lru_cache(_CACHED_DOCUMENTS)
 def _openapi_v2_document(served: ServedKinds) -> bytes:
-    """Return the OpenAPI v2 document, which kubectl before 1.27 reads before it sends a file, and only as protobuf.
+    """Return the OpenAPI v2 document in protobuf, which kubectl before 1.27 reads before it sends a file.
 
     It has no schemas, only a PATCH of every kind with the parameters that such clients look for. So they check nothing
-    themselves and leave it to the server, as newer ones do. Clients that need schemas read version 3.
+    themselves and leave it to the server, as newer ones do. Schemas are in its JSON and in version 3.
     Source: the OpenAPI Initiative's specification 2.0 in gnostic's ``OpenAPIv2.proto``, whose field numbers are used.
     """
     info = _message((1, "orchestr8"), (2, __version__))

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+import hatch_build
 from orchestr8.api import kinds
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.discovery import discover
@@ -32,6 +33,10 @@ def test_the_version_is_one_that_clients_can_compare() -> None:
     version = discovered("/version")
     assert (version["major"], version["minor"]) == ("1", "37")
     assert re.fullmatch(r"v1\.37\.\d+\+orchestr8[-.].+", version["gitVersion"])
+
+
+def test_the_version_names_the_commit() -> None:
+    assert discovered("/version")["gitCommit"] == hatch_build.commit()
 
 
 @pytest.mark.conformance("Discovery, confirm the PreferredVersion for each api group")
@@ -132,7 +137,6 @@ def test_a_trailing_slash_changes_nothing(path: str) -> None:
         "/apis/nothing.example",
         "/apis/apps/v1beta1",
         "/apis/nothing.example/v1",
-        "/openapi/v2",
         "/openapi/v3/api/v2",
         "/openapi/v3/apis/nothing.example/v1",
         "/openapi",

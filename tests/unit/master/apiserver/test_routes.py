@@ -119,7 +119,7 @@ async def test_our_own_paths(api: Api) -> None:
     assert (await api.call("GET", "/orchestr8/v1/why/default/none")).status == 404
 
 
-@pytest.mark.parametrize("path", ["/nowhere", "/api/v2", "/apis/none", "/apis/none/v1", "/openapi/v2"])
+@pytest.mark.parametrize("path", ["/nowhere", "/api/v2", "/apis/none", "/apis/none/v1", "/openapi/v4"])
 async def test_what_is_not_here_is_a_status(api: Api, path: str) -> None:
     answer = await api.call("GET", path)
     assert answer.status == 404 and answer.value["kind"] == "Status"

@@ -1,0 +1,123 @@
+"""Generate the OpenAPI v2 (Swagger) document of the whole API from the documents of version 3.
+
+Version 2 cannot say "one of" or "may be null". Clients refuse what its schemas do not allow, so a custom kind's schema
+is published without such parts, and without the fields of an object that keeps unknown ones.
+Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions" (compatibility with OpenAPI V2).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+from typing import Any
+
+import msgspec
+
+from orchestr8 import __version__
+from orchestr8.api import openapi
+from orchestr8.api.custom.kind import CustomKind
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.openapi.names import name_of, name_of_kind, reference
+
+_Parts = dict[str, msgspec.Raw]
+_NOT_IN_V2 = frozenset({"allOf", "anyOf", "default", "not", "nullable", "oneOf"})
+_KEEPS_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
+_KINDS = "x-kubernetes-group-version-kind"
+_OF_EVERY_OBJECT = {
+    "apiVersion": {"type": "string", "description": "Group and version of the object's schema."},
+    "kind": {"type": "string", "description": "What kind of object it is."},
+    "metadata": reference(name_of(ObjectMeta)),
+}
+
+
+def text(custom: Sequence[CustomKind]) -> bytes:
+    """Return the document as JSON, with the built-in kinds and these custom ones."""
+    paths, definitions = map(dict, _built_in())
+    if custom:
+        document = openapi.custom_document(custom)
+        paths |= _paths(document)
+        for kind in custom:
+            name, schemas = name_of_kind(kind), document["components"]["schemas"]
+            whole = {"type": "object", _KINDS: schemas[name][_KINDS]}
+            definitions[name] = _encoded(whole if schemas[name].get(_KEEPS_UNKNOWN) else _schema(schemas[name]))
+            definitions[f"{name}List"] = _encoded(_schema(schemas[f"{name}List"]))
+    info = {"title": "orchestr8", "version": __version__}
+    return msgspec.json.encode({"swagger": "2.0", "info": info, "paths": paths, "definitions": definitions})
+
+
+@cache
+def _built_in() -> tuple[_Parts, _Parts]:
+    """Return the paths and definitions of the built-in kinds, encoded: that takes a tenth of the memory."""
+    paths: _Parts = {}
+    definitions: _Parts = {}
+    for group, version in openapi.group_versions():
+        document = openapi.document(group, version)
+        paths |= _paths(document)
+        for name, schema in document["components"]["schemas"].items():
+            # Quantities and ports are texts or numbers, which version 2 calls a string.
+            definitions[name] = _encoded({"type": "string"} | _schema(schema))
+    return paths, definitions
+
+
+def _encoded(value: Any) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.json.encode(value))
+
+
+def _schema(schema: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a schema of version 3 as one of version 2 that allows at least as much."""
+    if len(all_of := schema.get("allOf", ())) == 1 and "$ref" in all_of[0]:
+        schema = {**schema, **all_of[0]}
+    published = {key: value for key, value in schema.items() if key not in _NOT_IN_V2}
+    if "$ref" in schema:
+        published["$ref"] = f"#/definitions/{schema['$ref'].rpartition('/')[2]}"
+    if schema.get("nullable") or schema.get(_KEEPS_UNKNOWN):
+        published.pop("items", None)
+        published.pop("properties", None)
+        if schema.get("nullable") or published.get("type") in ("array", "object"):
+            published.pop("type", None)
+    required = [name for name in published.pop("required", ()) if not _may_be_null(schema, name)]
+    if schema.get("x-kubernetes-embedded-resource") and not schema.get(_KEEPS_UNKNOWN):
+        published["properties"] = published.get("properties", {}) | _OF_EVERY_OBJECT
+        required += [name for name in ("kind", "apiVersion") if name not in required]
+    if required:
+        published["required"] = required
+    if "properties" in published:
+        published["properties"] = {name: _schema(each) for name, each in published["properties"].items()}
+    for key in ("items", "additionalProperties"):
+        if isinstance(published.get(key), dict):
+            published[key] = _schema(published[key])
+    return published
+
+
+def _may_be_null(schema: Mapping[str, Any], field: str) -> bool:
+    of_field = schema.get("properties", {}).get(field) or schema.get("additionalProperties")
+    return isinstance(of_field, dict) and bool(of_field.get("nullable"))
+
+
+def _paths(document: Mapping[str, Any]) -> _Parts:
+    return {
+        path: _encoded(
+            {key: _parameters(value) if key == "parameters" else _operation(value) for key, value in item.items()}
+        )
+        for path, item in document["paths"].items()
+    }
+
+
+def _parameters(parameters: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    return [{key: value for key, value in each.items() if key != "schema"} | each["schema"] for each in parameters]
+
+
+def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
+    published = {key: value for key, value in operation.items() if key != "requestBody"}
+    published["parameters"] = _parameters(operation["parameters"])
+    if body := operation.get("requestBody"):
+        schemas = [each["schema"] for each in body["content"].values()]
+        schema = _schema(schemas[0]) if all(each == schemas[0] for each in schemas) else {}
+        published["consumes"] = list(body["content"])
+        published["parameters"].append({"name": "body", "in": "body", "required": body["required"], "schema": schema})
+    published["produces"] = ["application/json"]
+    published["responses"] = {
+        code: {"description": each["description"], "schema": _schema(each["content"]["application/json"]["schema"])}
+        for code, each in operation["responses"].items()
+    }
+    return published
