@@ -47,8 +47,8 @@ def test_each_master_answers_and_says_the_same(cluster: Cluster) -> None:
 
 
 def test_the_cluster_s_settings_are_there_to_be_edited(cluster: Cluster) -> None:
-    get_limit = ("get", "clustersettings", "cluster", "-o", "jsonpath={.spec.nodes.podPidsLimit}")
-    assert cluster.kubectl(*get_limit) == "4096"
+    get_limit = ("get", "clustersettings", "cluster", "-o", "jsonpath={.spec.nodes.containerLogMaxFiles}")
+    assert cluster.kubectl(*get_limit) == "10"
 
 
 def test_a_node_tells_what_it_offers(cluster: Cluster) -> None:

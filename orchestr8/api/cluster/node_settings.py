@@ -25,6 +25,7 @@ DEFAULT_EVICTION_HARD = {
 # A percentage of a large disk is more than anybody needs to keep free: the defaults ask for no more than this.
 DEFAULT_AT_MOST_BYTES = {"nodefs.available": 10 * 1024**3, "imagefs.available": 15 * 1024**3}
 SIGNALS = tuple(DEFAULT_EVICTION_HARD)
+NO_PIDS_LIMIT = -1
 RESERVABLE = ("cpu", "memory", "ephemeral-storage")
 
 
@@ -68,7 +69,10 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
             "(128Mi to 2Gi), 100m of CPU and 10m for each further core, a twentieth of the storage (at most 10Gi)."
         ),
     ] = {}
-    pod_pids_limit: Annotated[int | None, about("Processes that a container may have at most; default 4096.")] = None
+    pod_pids_limit: Annotated[
+        int | None,
+        about("Processes that a container may have at most; default -1 (no limit), hardened 4096."),
+    ] = None
     container_log_max_size: Annotated[
         str | None, about("Size at which a container's log file is put aside; default 10Mi.")
     ] = None
@@ -127,7 +131,8 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
         if value is not None:
             _check_duration(errors, f"{path}.{field}", value)
     errors.at_least(f"{path}.evictionMaxPodGracePeriod", nodes.eviction_max_pod_grace_period, 0)
-    errors.at_least(f"{path}.podPidsLimit", nodes.pod_pids_limit, 16)
+    if nodes.pod_pids_limit != NO_PIDS_LIMIT:
+        errors.at_least(f"{path}.podPidsLimit", nodes.pod_pids_limit, 16)
     errors.at_least(f"{path}.containerLogMaxFiles", nodes.container_log_max_files, 2)
     _check_log_size(errors, f"{path}.containerLogMaxSize", nodes.container_log_max_size)
     _check_shutdown(errors, nodes, path)

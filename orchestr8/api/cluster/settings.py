@@ -23,29 +23,13 @@ from orchestr8.api.cluster.network_settings import (
     check_network_update,
 )
 from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, NodeSettings, check_node_settings
+from orchestr8.api.cluster.security_settings import KUBERNETES, SecuritySettings, check_security
 from orchestr8.api.field_errors import FieldErrors
-from orchestr8.api.fields import ApiStruct, Int32, about, always, empty
+from orchestr8.api.fields import ApiStruct, about, always, empty
 from orchestr8.api.kind import STATUS, Conversion, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.load_balancer import LoadBalancerSettings, check_pools
 from orchestr8.api.shape import fields_of
-
-
-class SecuritySettings(ApiStruct, frozen=True, kw_only=True):
-    """SecuritySettings holds the cluster's security settings. Fields that are not set behave as in Kubernetes."""
-
-    automount_service_account_token: Annotated[
-        bool | None,
-        about(
-            "Whether pods get a token of their ServiceAccount when neither they nor the account says so; default true.",
-            zero_matters=True,
-        ),
-    ] = None
-    encryption_key_generation: Annotated[
-        Int32 | None,
-        about("Raised by one, every host makes a new key for what it keeps on disk: orchestr8 secrets rotate-key."),
-    ] = None
-
 
 GROUP = "orchestr8.io"
 NAME = "cluster"
@@ -96,7 +80,6 @@ _UNLESS_SET: dict[str, dict[str, Any]] = {
     "nodes": {
         "evictionHard": DEFAULT_EVICTION_HARD,
         "evictionMaxPodGracePeriod": 30,
-        "podPidsLimit": 4096,
         "containerLogMaxSize": "10Mi",
         "containerLogMaxFiles": 10,
         "shutdownGracePeriod": "30s",
@@ -110,7 +93,7 @@ _UNLESS_SET: dict[str, dict[str, Any]] = {
         "keyGeneration": 0,
     },
     "ingress": {"enabled": False, "httpPort": HTTP_PORT, "httpsPort": HTTPS_PORT},
-    "security": {"automountServiceAccountToken": True, "encryptionKeyGeneration": 1},
+    "security": {"defaults": KUBERNETES, "automountServiceAccountToken": True, "encryptionKeyGeneration": 1},
 }
 
 
@@ -179,8 +162,7 @@ def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     check_registries(errors, settings.spec.registries)
     check_images(errors, settings.spec.images)
     check_ingress_settings(errors, settings.spec.ingress, "spec.ingress")
-    generation = settings.spec.security.encryption_key_generation
-    errors.at_least("spec.security.encryptionKeyGeneration", generation, 0)
+    check_security(errors, settings.spec.security, "spec.security")
 
 
 def check_settings_update(errors: FieldErrors, old: ClusterSettings, new: ClusterSettings) -> None:

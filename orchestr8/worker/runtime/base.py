@@ -152,7 +152,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
     limits: ResourceLimits = ResourceLimits()
-    pids_limit: int = 4096
+    pids_limit: int = -1  # none
     log_file_bytes: int = 10 * 1024 * 1024
     oom_score_adj: int = 0
     tty: bool = False

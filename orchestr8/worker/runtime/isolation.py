@@ -123,7 +123,8 @@ def _number(file: Path) -> int:
         return -1
 
 
-_RLIMIT_MAX = 1_048_576
+_RLIMIT_MAX = 1_048_576  # the open files that Kubernetes' usual runtimes give
+_ALL_USERS = ["0", "0", "4294967295"]  # the map of the host's own user namespace
 _CAP_SYS_RESOURCE = 1 << 24
 _OOM_SCORE_MIN = -1000
 
@@ -147,6 +148,8 @@ def process_limits() -> ProcessLimits:
     hard = {name: resource.getrlimit(number)[1] for name, number in numbers.items()}
     status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines() if ":" in line)
     powerful = int(status["CapEff"], 16) & _CAP_SYS_RESOURCE
+    if powerful and Path("/proc/self/uid_map").read_text().split() == _ALL_USERS:  # only then it may raise a limit
+        hard = {"nofile": _number(Path("/proc/sys/fs/nr_open")), "nproc": _RLIMIT_MAX}
     return ProcessLimits(
         rlimits={name: min(value, _RLIMIT_MAX) for name, value in hard.items() if value != resource.RLIM_INFINITY},
         oom_score_min=_OOM_SCORE_MIN if powerful else int(Path("/proc/self/oom_score_adj").read_text()),

@@ -80,7 +80,8 @@ def _own_users(first_id: int) -> dict[str, Any]:
 def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits) -> dict[str, Any]:
     """Return the body that creates a container.
 
-    Soft and hard limits are equal, because the API of 4.3 swaps the two.
+    Soft and hard limits are equal, because the API of 4.3 swaps the two. No limit of processes is written as 0:
+    crun 1.8 refuses -1, and without the field Podman sets a limit of its own.
     """
     labels = {
         **spec.labels,
@@ -108,7 +109,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits)
             }
             for mount in spec.mounts
         ],
-        "resource_limits": {"pids": {"limit": spec.pids_limit}, **oci_resources(spec.limits)},
+        "resource_limits": {"pids": {"limit": max(spec.pids_limit, 0)}, **oci_resources(spec.limits)},
         "r_limits": [{"type": name, "soft": value, "hard": value} for name, value in limits.rlimits.items()],
         "oom_score_adj": max(spec.oom_score_adj, limits.oom_score_min),
         "terminal": spec.tty,

@@ -5,7 +5,9 @@ Each pod says what it sees, and ends.
 
 from __future__ import annotations
 
+import json
 import sys
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -30,6 +32,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "burstable": (SCORE, {"resources": {"requests": {"memory": "1Gi"}}}, {}),
     "guaranteed": (SCORE, {"resources": {"limits": {"memory": "32Mi", "cpu": "50m"}}}, {}),
     "plain": (f"{STATUS}; mount | grep ' /proc'; hostname; cat /etc/hosts", {}, {}),
+    "open-files": ("ulimit -Sn; ulimit -Hn", {}, {}),
     "on-host": (
         "hostname; cat /etc/hosts; ps; ls -l /proc/1/ns /proc/self/ns",
         {"securityContext": {"privileged": True}},
@@ -59,6 +62,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "read-only": ("touch /x 2>/dev/null || echo refused", {"securityContext": {"readOnlyRootFilesystem": True}}, {}),
     "unmasked": ("mount | grep ' /proc'", {"securityContext": {"procMount": "Unmasked"}}, {}),
     "unconfined": (STATUS, {"securityContext": {"seccompProfile": {"type": "Unconfined"}}}, {}),
+    "filtered": (STATUS, {"securityContext": {"seccompProfile": {"type": "RuntimeDefault"}}}, {}),
     "own-profile": (
         "mkdir /x 2>/dev/null || echo refused",
         {"securityContext": {"seccompProfile": {"type": "Localhost", "localhostProfile": "no-mkdir.json"}}},
@@ -116,23 +120,62 @@ def status(text: str, field: str) -> str:
     return next(line.split()[1] for line in text.splitlines() if line.startswith(f"{field}:"))
 
 
-# Podman's default set without NET_RAW, MKNOD, AUDIT_WRITE: CHOWN DAC_OVERRIDE FOWNER FSETID KILL SETGID SETUID SETPCAP
-# NET_BIND_SERVICE SYS_CHROOT SETFCAP, by their numbers in capability.h.
-DEFAULT_CAPABILITIES = sum(1 << number for number in (0, 1, 3, 4, 5, 6, 7, 8, 10, 18, 31))
-NET_RAW = 1 << 13
+DEFAULT_CAPABILITIES = 0xA80425FB  # what /proc/1/status shows under containerd and Docker
+NET_RAW, MKNOD, AUDIT_WRITE = 1 << 13, 1 << 27, 1 << 29
 
 
 @pytest.mark.conformance("Security Context, privileged=false.")
-def test_a_pod_that_asks_for_nothing_is_confined(said: dict[str, str]) -> None:
+def test_a_pod_that_asks_for_nothing_has_the_rights_that_containerd_gives(said: dict[str, str]) -> None:
     text = said["plain"]
     assert int(status(text, "CapEff"), 16) == int(status(text, "CapBnd"), 16) == DEFAULT_CAPABILITIES
-    assert (status(text, "NoNewPrivs"), status(text, "Seccomp")) == ("1", "2")
+    assert (status(text, "NoNewPrivs"), status(text, "Seccomp")) == ("0", "0")
     for masked in ("/proc/sys", "/proc/keys", "/proc/timer_list"):
         assert f" {masked} " in text
     assert "\nplain\n" in text and "\tplain\n" in text
 
 
-def test_the_kernel_kills_first_what_asked_for_least_and_bounds_the_processes_of_all(
+def test_hardened_defaults_confine_a_pod_that_asks_for_nothing(cluster: Cluster, here: Space) -> None:
+    def choose(defaults: str) -> None:
+        change = json.dumps({"spec": {"security": {"defaults": defaults}}})
+        cluster.kubectl("patch", "clustersettings", "cluster", "--type=merge", "-p", change)
+
+    choose("hardened")
+    try:
+        here.create(pod("hardened", container(f"{STATUS}; {SCORE}"), restartPolicy="Never"))
+        text = output(cluster, here, "hardened")
+    finally:
+        choose("kubernetes")
+    assert int(status(text, "CapBnd"), 16) == DEFAULT_CAPABILITIES - NET_RAW - MKNOD - AUDIT_WRITE
+    assert (status(text, "NoNewPrivs"), status(text, "Seccomp"), text.split()[-1]) == ("1", "2", "4096")
+
+
+def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbids_it(
+    cluster: Cluster, here: Space
+) -> None:
+    """Root makes setuid copies of the machine's programs; busybox gives up such rights by itself."""
+    folders = [name for name in ("usr", "lib", "lib64") if Path(f"/{name}").exists()]
+    volumes = [
+        {"name": "tools", "emptyDir": {}},
+        *({"name": name, "hostPath": {"path": f"/{name}"}} for name in folders),
+    ]
+    mounts = [{"name": name, "mountPath": f"/{name}", "readOnly": name != "tools"} for name in ("tools", *folders)]
+    copy = container("cp /usr/bin/setpriv /tools && chmod 4755 /tools/setpriv", name="copy", volumeMounts=mounts)
+    script = "/tools/setpriv --reuid=0 sh -c 'id -u; ping -c 1 127.0.0.1' || echo refused"
+    users = [
+        container(script, name=name, volumeMounts=mounts, securityContext={"runAsUser": 1000, **context})
+        for name, context in (("main", {}), ("forbidden", {"allowPrivilegeEscalation": False}))
+    ]
+    here.create(pod("setuid", *users, initContainers=[copy], volumes=volumes, restartPolicy="Never"))
+    allowed = output(cluster, here, "setuid")
+    assert allowed.startswith("0\n") and "1 packets received" in allowed
+    assert output(cluster, here, "setuid", "forbidden").endswith("refused\n")
+
+
+def test_a_container_may_open_as_many_files_as_the_node_can_give(said: dict[str, str]) -> None:
+    assert said["open-files"].split() == [str(process_limits().rlimits["nofile"])] * 2
+
+
+def test_the_kernel_kills_first_what_asked_for_least_and_only_the_node_bounds_processes(
     cluster: Cluster, here: Space, said: dict[str, str]
 ) -> None:
     qos = {name: here.get("Pod", name)["status"]["qosClass"] for name in ("best-effort", "burstable", "guaranteed")}
@@ -144,7 +187,7 @@ def test_the_kernel_kills_first_what_asked_for_least_and_bounds_the_processes_of
     assert scores["best-effort"] == 1000
     assert scores["burstable"] == 1000 - 1000 * (1 << 30) // memory_bytes
     assert scores["guaranteed"] == max(-997, process_limits().oom_score_min), "no lower than this machine's root may"
-    assert {said[name].split()[1] for name in qos} == {"4096"}
+    assert {said[name].split()[1] for name in qos} == {"max"}
 
 
 def test_a_pod_may_have_the_nodes_network_processes_and_ipc(
@@ -190,7 +233,7 @@ def test_capabilities_are_added_and_dropped(said: dict[str, str]) -> None:
 
 def test_a_privileged_container_has_all_rights_and_devices(said: dict[str, str]) -> None:
     text = said["privileged"]
-    assert int(status(text, "CapEff"), 16) & ~(1 << 24) > DEFAULT_CAPABILITIES | NET_RAW
+    assert int(status(text, "CapEff"), 16) & ~(1 << 24) > DEFAULT_CAPABILITIES
     assert status(text, "Seccomp") == "0" and "\nfuse\n" in text
 
 
@@ -205,6 +248,7 @@ def test_proc_is_shown_whole_when_asked(said: dict[str, str]) -> None:
 
 def test_the_seccomp_profile_is_the_default_none_or_the_nodes_own(said: dict[str, str]) -> None:
     assert status(said["unconfined"], "Seccomp") == "0"
+    assert status(said["filtered"], "Seccomp") == "2"
     assert said["own-profile"].endswith("refused\n")
 
 

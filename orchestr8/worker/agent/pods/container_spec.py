@@ -21,7 +21,6 @@ from orchestr8.worker.agent.pods.security_context import NodeSecurity, rights
 from orchestr8.worker.runtime.base import ContainerSpec, Mount
 from orchestr8.worker.runtime.isolation import ResourceLimits
 
-_PIDS_LIMIT = 4096
 _LOG_FILE = "10Mi"
 _SHARES_PER_CORE = 1024
 _SHARES_MIN = 2
@@ -61,7 +60,7 @@ def container_spec(
         working_dir=container.working_dir or "",
         mounts=tuple(mounts),
         limits=limits_of(pod, container),
-        pids_limit=nodes.pod_pids_limit or _PIDS_LIMIT,
+        pids_limit=ground.defaults.pids_limit,
         log_file_bytes=quantity.memory_bytes(nodes.container_log_max_size or _LOG_FILE),
         oom_score_adj=oom_score(pod, container, node_memory_bytes),
         tty=bool(container.tty),

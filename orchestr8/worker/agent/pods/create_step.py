@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
+from orchestr8.api.cluster.security_settings import container_defaults
 from orchestr8.api.config import Secret
 from orchestr8.api.images.names import InvalidImageName, complete, parse
 from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod
@@ -81,6 +82,7 @@ class CreateStep:
                 devices_of(container),
                 instead_of=container_order.finished_init_containers(pod, observed),
             )
+            settings = self._context.assignments().settings().spec
             spec = container_spec(
                 pod,
                 container,
@@ -93,10 +95,12 @@ class CreateStep:
                 mounts=mounts,
                 image_user=image.user if image is not None else "",
                 ground=NodeSecurity(
-                    seccomp_dir=self._context.settings.seccomp_dir, app_armor=self._context.facts.app_armor
+                    seccomp_dir=self._context.settings.seccomp_dir,
+                    app_armor=self._context.facts.app_armor,
+                    defaults=container_defaults(settings.security, settings.nodes),
                 ),
                 node_memory_bytes=self._context.facts.memory_bytes,
-                nodes=self._context.assignments().settings().spec.nodes,
+                nodes=settings.nodes,
             )
         except (ConfigMissing, VolumeFailed) as error:
             return self._problem(pod, container.name, "CreateContainerConfigError", error.message)

@@ -1,7 +1,7 @@
 """Translates the security contexts of a pod and a container into the rights of its processes. Pure.
 
-What a pod does not say is decided in favour of confinement: no capability to craft packets, make devices or write the
-audit log, no way to gain privileges, the runtime's seccomp filter. The container's own context wins over the pod's.
+What a pod does not say, the cluster's settings decide (api/cluster/security_settings.py). The container's own context
+wins over the pod's.
 Sources: Kubernetes, "Configure a Security Context for a Pod or Container", "Seccomp and Kubernetes".
 """
 
@@ -12,22 +12,24 @@ from pathlib import PurePosixPath
 
 import msgspec
 
-from orchestr8.api.pods.pod import AppArmorProfile, Container, Pod, SeccompProfile, SecurityContext
+from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.api.cluster.security_settings import ContainerDefaults
+from orchestr8.api.pods.pod import AppArmorProfile, Capabilities, Container, Pod, SeccompProfile, SecurityContext
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.runtime.isolation import UNCONFINED, ContainerSecurity
 
-DROPPED_CAPABILITIES = (
-    "CAP_NET_RAW",
-    "CAP_MKNOD",
-    "CAP_AUDIT_WRITE",
-)  # of the runtime's default capabilities, unless the pod asks for them
+# Of the default capabilities, those that Podman's own list lacks; and those of them that sudo and ping need.
+_BEYOND_PODMAN = ("CAP_AUDIT_WRITE", "CAP_MKNOD", "CAP_NET_RAW")
+_OF_SETUID_PROGRAMS = ("CAP_AUDIT_WRITE", "CAP_NET_RAW")
 
 
 class NodeSecurity(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a node confines containers with: its folder of seccomp profiles, and whether AppArmor is on."""
+    """Holds what a node confines containers with: its folder of seccomp profiles, whether AppArmor is on, and what
+    holds where a pod says nothing."""
 
     seccomp_dir: str
     app_armor: bool = False
+    defaults: ContainerDefaults = ContainerDefaults()
 
 
 def rights(pod: Pod, container: Container, *, image_user: str, ground: NodeSecurity) -> ContainerSecurity:
@@ -36,42 +38,66 @@ def rights(pod: Pod, container: Container, *, image_user: str, ground: NodeSecur
     Raises ConfigMissing when the container would be root and must not, or asks for a profile that cannot be had.
     """
     security, shared = container.security_context or SecurityContext(), pod.spec.security_context
-    privileged = bool(security.privileged)
-    adds, drops = _capabilities(security, privileged)
+    user, may_escalate = _user(pod, container, image_user), _may_escalate(security, ground.defaults)
+    adds, drops = _capabilities(security, _beyond_podman(pod, user or image_user, may_escalate), ground.defaults)
     seccomp = security.seccomp_profile or (shared.seccomp_profile if shared is not None else None)
     app_armor = security.app_armor_profile or (shared.app_armor_profile if shared is not None else None)
+    # The ingress proxy faces the Internet, and a profile in its template would replace every running one.
+    filtered = ground.defaults.seccomp_default or container.image == PROXY_IMAGE
     return ContainerSecurity(
-        user=_user(pod, container, image_user),
+        user=user,
         groups=_groups(pod),
-        privileged=privileged,
-        no_new_privileges=not _may_escalate(security, adds),
+        privileged=bool(security.privileged),
+        no_new_privileges=not may_escalate,
         read_only_root=bool(security.read_only_root_filesystem),
         capabilities_add=adds,
         capabilities_drop=drops,
-        seccomp=_seccomp(seccomp, ground.seccomp_dir),
+        seccomp=_seccomp(seccomp, ground.seccomp_dir, filtered),
         apparmor=_app_armor(app_armor, ground.app_armor),
         unmask_proc=security.proc_mount == "Unmasked",
     )
 
 
-def _may_escalate(security: SecurityContext, adds: Sequence[str]) -> bool:
-    """Return whether processes may gain privileges: always, as in Kubernetes, in a container that could gain them
+def _may_escalate(security: SecurityContext, defaults: ContainerDefaults) -> bool:
+    """Return whether processes may gain privileges. No default forbids it to a container that could gain them
     anyhow."""
     if security.allow_privilege_escalation is not None:
         return security.allow_privilege_escalation
-    return bool(security.privileged) or not {"CAP_SYS_ADMIN", "ALL"}.isdisjoint(adds)
+    added = map(_capability, (security.capabilities or Capabilities()).add)
+    powerful = bool(security.privileged) or not {"CAP_SYS_ADMIN", "ALL"}.isdisjoint(added)
+    return powerful or defaults.allow_privilege_escalation
 
 
-def _capabilities(security: SecurityContext, privileged: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the capabilities to add and those to drop. The runtime drops none that is in both lists, so none ever
-    is."""
-    capabilities = security.capabilities
-    adds = tuple(map(_capability, capabilities.add)) if capabilities is not None else ()
-    drops = tuple(map(_capability, capabilities.drop)) if capabilities is not None else ()
-    if privileged or "ALL" in drops or "ALL" in adds:
+def _beyond_podman(pod: Pod, user: str, may_escalate: bool) -> tuple[str, ...]:
+    """Return the default capabilities that are added to Podman's own.
+
+    Podman hands what is added to the process of an ordinary user itself, where containerd only lets setuid programs
+    gain it. So such a user gets no more than these programs need, and no way to read the node's traffic.
+    """
+    if user.partition(":")[0] in ("", "0", "root"):
+        return _BEYOND_PODMAN
+    return _OF_SETUID_PROGRAMS if may_escalate and not pod.spec.host_network else ()
+
+
+def _capabilities(
+    security: SecurityContext, usual: Sequence[str], defaults: ContainerDefaults
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the capabilities to add and those to drop. ``usual`` are added unless somebody drops them.
+
+    As in containerd, ALL is added first, then ALL dropped, then names added, then names dropped. Podman refuses what is
+    in both lists.
+    """
+    capabilities = security.capabilities or Capabilities()
+    drops = tuple(dict.fromkeys(map(_capability, capabilities.drop)))
+    adds = tuple(name for name in dict.fromkeys(map(_capability, capabilities.add)) if name not in drops)
+    if security.privileged or "ALL" in drops or "ALL" in adds:
         return adds, drops
-    dropped = (name for name in DROPPED_CAPABILITIES if name not in drops)
-    return adds, tuple(name for name in (*drops, *dropped) if name not in adds)
+    withheld = (
+        *map(_capability, defaults.dropped_capabilities),
+        *(each for each in _BEYOND_PODMAN if each not in usual),
+    )
+    drops = tuple(dict.fromkeys((*drops, *(name for name in withheld if name not in adds))))
+    return tuple(dict.fromkeys((*adds, *(name for name in usual if name not in drops)))), drops
 
 
 def _capability(name: str) -> str:
@@ -79,8 +105,10 @@ def _capability(name: str) -> str:
     return upper if upper == "ALL" or upper.startswith("CAP_") else f"CAP_{upper}"
 
 
-def _seccomp(profile: SeccompProfile | None, folder: str) -> str:
-    if profile is None or profile.type == "RuntimeDefault":
+def _seccomp(profile: SeccompProfile | None, folder: str, filtered_by_default: bool) -> str:
+    if profile is None:
+        return "" if filtered_by_default else UNCONFINED
+    if profile.type == "RuntimeDefault":
         return ""
     if profile.type == "Unconfined":
         return UNCONFINED

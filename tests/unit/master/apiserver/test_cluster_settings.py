@@ -45,10 +45,8 @@ async def test_every_field_is_shown_with_the_value_that_holds(there: Api) -> Non
     shown = (await there.made("GET", ONE))["spec"]
     assert shown == defaults() == (await there.made("GET", SETTINGS))["items"][0]["spec"]
     nodes = shown["nodes"]
-    assert (nodes["podPidsLimit"], nodes["containerLogMaxSize"]) == (
-        container_spec._PIDS_LIMIT,
-        container_spec._LOG_FILE,
-    )
+    assert nodes["containerLogMaxSize"] == container_spec._LOG_FILE
+    assert shown["security"]["defaults"] == "kubernetes"
     assert nodes["containerLogMaxFiles"] == LOG_FILES_DEFAULT
     assert nodes["shutdownGracePeriod"] == f"{shutdown.DEFAULT_SECONDS:g}s"
     assert nodes["shutdownGracePeriodCriticalPods"] == f"{shutdown.DEFAULT_CRITICAL_SECONDS:g}s"
@@ -57,20 +55,28 @@ async def test_every_field_is_shown_with_the_value_that_holds(there: Api) -> Non
 
 
 async def test_kubectl_edits_a_default(there: Api, tmp_path: Path) -> None:
-    editor = "/bin/sed -i s/podPidsLimit:.4096/podPidsLimit:\\ 99/"
+    editor = "/bin/sed -i s/defaults:.kubernetes/defaults:\\ hardened/"
     async with kubectl_for(there, tmp_path) as kubectl:
         await kubectl("edit", "clustersettings", "cluster", editor=editor)
-    assert stored(there).spec.nodes.pod_pids_limit == 99
+    assert stored(there).spec.security.defaults == "hardened"
+
+
+async def test_unknown_defaults_and_capabilities_are_refused_with_the_known_ones(there: Api) -> None:
+    change = {"spec": {"security": {"defaults": "strict", "droppedCapabilities": ["KILL", "SYS_ADMIN"]}}}
+    answer = await there.call("PATCH", ONE, change, content_type=MERGE)
+    fields = [cause["field"] for cause in answer.value["details"]["causes"]]
+    assert fields == ["spec.security.defaults", "spec.security.droppedCapabilities[1]"]
+    assert "hardened" in answer.value["message"] and "NET_RAW" in answer.value["message"]
 
 
 async def test_stored_is_only_what_somebody_changed(there: Api) -> None:
-    change = {"spec": {"nodes": {"podPidsLimit": 99, "evictionHard": {"pid.available": "7"}}}}
+    change = {"spec": {"nodes": {"containerLogMaxFiles": 99, "evictionHard": {"pid.available": "7"}}}}
     shown = await there.made("PATCH", ONE, change, content_type=MERGE)
     assert shown["spec"]["nodes"]["evictionHard"]["memory.available"] == "100Mi"
     assert stored(there).spec.nodes.eviction_hard == {"pid.available": "7"}
-    shown["spec"]["nodes"]["podPidsLimit"] = 4096
-    assert (await there.made("PUT", ONE, shown))["spec"]["nodes"]["podPidsLimit"] == 4096
-    assert stored(there).spec.nodes.pod_pids_limit is None
+    shown["spec"]["nodes"]["containerLogMaxFiles"] = 10
+    assert (await there.made("PUT", ONE, shown))["spec"]["nodes"]["containerLogMaxFiles"] == 10
+    assert stored(there).spec.nodes.container_log_max_files is None
     assert stored(there).spec.nodes.eviction_hard == {"pid.available": "7"}
     assert (await there.made("GET", ONE))["status"]["network"]["mode"] == "direct"
 
@@ -113,12 +119,12 @@ async def test_settings_are_made_where_nobody_has_set_any(there: Api) -> None:
 
 
 async def test_an_applied_default_is_meant(there: Api) -> None:
-    await there.made("PATCH", ONE, {"spec": {"nodes": {"podPidsLimit": 99}}}, content_type=MERGE)
+    await there.made("PATCH", ONE, {"spec": {"nodes": {"containerLogMaxFiles": 99}}}, content_type=MERGE)
     config = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
-    config["spec"] = {"nodes": {"podPidsLimit": 4096}}  # type: ignore[assignment]
+    config["spec"] = {"nodes": {"containerLogMaxFiles": 10}}  # type: ignore[assignment]
     path = f"{ONE}?fieldManager=me&force=true"
     applied = await there.made("PATCH", path, config, content_type="application/apply-patch+yaml")
-    assert applied["spec"]["nodes"]["podPidsLimit"] == 4096
+    assert applied["spec"]["nodes"]["containerLogMaxFiles"] == 10
 
 
 def test_nothing_is_lost_on_the_way_to_clients_and_back() -> None:

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec, SecuritySettings
+from orchestr8.api.cluster.security_settings import SecuritySettings
+from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.config import ServiceAccount
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec

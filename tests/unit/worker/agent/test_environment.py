@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.cluster.security_settings import SecuritySettings, container_defaults
 from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
@@ -208,14 +209,16 @@ def spec(
         environment={"A": "1"},
         mounts=(),
         image_user=image_user,
-        ground=NodeSecurity(seccomp_dir="/profiles"),
+        ground=NodeSecurity(
+            seccomp_dir="/profiles", defaults=container_defaults(SecuritySettings(), nodes or NodeSettings())
+        ),
         node_memory_bytes=8 << 30,
         nodes=nodes or NodeSettings(),
     )
 
 
 def test_processes_and_logs_are_bounded_as_the_settings_say() -> None:
-    assert (spec(container()).pids_limit, spec(container()).log_file_bytes) == (4096, 10 * 1024 * 1024)
+    assert (spec(container()).pids_limit, spec(container()).log_file_bytes) == (-1, 10 * 1024 * 1024)
     container_spec = spec(container(), nodes=NodeSettings(pod_pids_limit=64, container_log_max_size="1Mi"))
     assert (container_spec.pids_limit, container_spec.log_file_bytes) == (64, 1024 * 1024)
 

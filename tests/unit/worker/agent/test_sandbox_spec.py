@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.cluster.security_settings import ContainerDefaults, SecuritySettings, container_defaults
 from orchestr8.api.pods.pod import (
     AppArmorProfile,
     Capabilities,
@@ -94,32 +97,75 @@ def test_policy_none_leaves_only_what_the_pod_says_and_dns_config_is_added() -> 
 # -- rights -----------------------------------------------------------------------------------------------------
 
 
+KUBERNETES = container_defaults(SecuritySettings(), NodeSettings())
+HARDENED = container_defaults(SecuritySettings(defaults="hardened"), NodeSettings())
+BEYOND_PODMAN = ("CAP_AUDIT_WRITE", "CAP_MKNOD", "CAP_NET_RAW")
+
+
 def given(
-    security: SecurityContext | None = None, shared: PodSecurityContext | None = None, user: str = ""
+    security: SecurityContext | None = None,
+    shared: PodSecurityContext | None = None,
+    user: str = "",
+    defaults: ContainerDefaults = KUBERNETES,
+    image: str = "web",
+    host_network: bool = False,
 ) -> ContainerSecurity:
-    wanted = Container(name="main", security_context=security)
-    ground = security_context.NodeSecurity(seccomp_dir="/profiles", app_armor=True)
-    return security_context.rights(
-        pod(containers=(wanted,), security_context=shared), wanted, image_user=user, ground=ground
+    wanted = Container(name="main", image=image, security_context=security)
+    ground = security_context.NodeSecurity(seccomp_dir="/profiles", app_armor=True, defaults=defaults)
+    within = pod(containers=(wanted,), security_context=shared, host_network=host_network)
+    return security_context.rights(within, wanted, image_user=user, ground=ground)
+
+
+def test_what_is_not_said_is_as_in_kubernetes() -> None:
+    assert given() == ContainerSecurity(capabilities_add=BEYOND_PODMAN, seccomp="unconfined")
+    assert given(SecurityContext(allow_privilege_escalation=False)).no_new_privileges
+    assert given(image=PROXY_IMAGE).seccomp == "", "our own proxy keeps its filter"
+
+
+def test_hardened_defaults_decide_for_confinement() -> None:
+    assert given(defaults=HARDENED) == ContainerSecurity(no_new_privileges=True, capabilities_drop=BEYOND_PODMAN)
+    assert not given(SecurityContext(allow_privilege_escalation=True), defaults=HARDENED).no_new_privileges
+    assert given(SecurityContext(privileged=True), defaults=HARDENED) == ContainerSecurity(privileged=True)
+
+
+def test_a_setting_of_its_own_wins_over_the_defaults() -> None:
+    loose = SecuritySettings(
+        defaults="hardened", allow_privilege_escalation=True, seccomp_default=False, dropped_capabilities=("KILL",)
     )
-
-
-def test_what_is_not_said_is_decided_for_confinement() -> None:
-    security_spec = given()
-    assert security_spec.no_new_privileges and set(security_spec.capabilities_drop) == set(
-        security_context.DROPPED_CAPABILITIES
+    assert container_defaults(loose, NodeSettings(pod_pids_limit=-1)) == ContainerDefaults(
+        dropped_capabilities=("KILL",)
     )
-    assert not given(SecurityContext(allow_privilege_escalation=True)).no_new_privileges
-    assert not given(SecurityContext(privileged=True)).no_new_privileges
-    assert given(SecurityContext(privileged=True)).capabilities_drop == ()
+    tight = SecuritySettings(
+        allow_privilege_escalation=False, seccomp_default=True, dropped_capabilities=HARDENED.dropped_capabilities
+    )
+    assert container_defaults(tight, NodeSettings(pod_pids_limit=4096)) == HARDENED
 
 
-def test_capabilities_that_are_asked_for_are_given() -> None:
-    asked = given(SecurityContext(capabilities=Capabilities(add=("NET_RAW", "cap_sys_time"), drop=("CHOWN",))))
-    assert asked.capabilities_add == ("CAP_NET_RAW", "CAP_SYS_TIME")
-    assert asked.capabilities_drop == ("CAP_CHOWN", "CAP_MKNOD", "CAP_AUDIT_WRITE")
-    none = given(SecurityContext(capabilities=Capabilities(add=("NET_BIND_SERVICE",), drop=("ALL",))))
-    assert (none.capabilities_add, none.capabilities_drop) == (("CAP_NET_BIND_SERVICE",), ("ALL",))
+def test_an_ordinary_user_gets_only_what_setuid_programs_need() -> None:
+    for rights in (given(user="web"), given(SecurityContext(run_as_user=1000))):
+        assert rights.capabilities_add == ("CAP_AUDIT_WRITE", "CAP_NET_RAW")
+    assert given(SecurityContext(allow_privilege_escalation=False), user="web").capabilities_add == ()
+    assert given(user="web", host_network=True).capabilities_add == ()
+    assert given(SecurityContext(run_as_user=0), user="web").capabilities_add == BEYOND_PODMAN
+
+
+@pytest.mark.parametrize(
+    ("defaults", "add", "drop", "added", "dropped"),
+    [
+        (HARDENED, "NET_RAW cap_sys_time", "CHOWN", "CAP_NET_RAW CAP_SYS_TIME", "CAP_CHOWN CAP_AUDIT_WRITE CAP_MKNOD"),
+        (KUBERNETES, "SYS_TIME", "NET_RAW", "CAP_SYS_TIME CAP_AUDIT_WRITE CAP_MKNOD", "CAP_NET_RAW"),
+        (KUBERNETES, "NET_BIND_SERVICE", "ALL", "CAP_NET_BIND_SERVICE", "ALL"),
+        (KUBERNETES, "MKNOD", "MKNOD", "CAP_AUDIT_WRITE CAP_NET_RAW", "CAP_MKNOD"),
+        (KUBERNETES, "ALL KILL", "all", "CAP_KILL", "ALL"),
+        (HARDENED, "ALL", "KILL", "ALL", "CAP_KILL"),
+    ],
+)
+def test_capabilities_are_added_and_then_dropped(
+    defaults: ContainerDefaults, add: str, drop: str, added: str, dropped: str
+) -> None:
+    asked = Capabilities(add=tuple(add.split()), drop=tuple(drop.split()))
+    rights = given(SecurityContext(capabilities=asked), defaults=defaults)
+    assert (" ".join(rights.capabilities_add), " ".join(rights.capabilities_drop)) == (added, dropped)
 
 
 def test_groups_are_the_volumes_group_and_the_further_ones() -> None:
