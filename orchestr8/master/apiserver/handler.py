@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.fairness.classify import classify, is_stream
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamReauthorizer
 from orchestr8.master.apiserver.formats import tables
+from orchestr8.master.apiserver.formats.metadata import requested_metadata
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
@@ -63,6 +64,7 @@ from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.audit_log import audit_entry, is_recorded
 
 _READS = ("get", "list", "watch")
+_ON_COLLECTIONS = ("list", "deletecollection")
 
 
 class ApiHandler:
@@ -155,11 +157,19 @@ class ApiHandler:
             return await self._tokens.review(target, request)
         if not target.kind.stored:
             return await reviews.review(target, request, identity, self._deps.store.view())
+        if is_stream(request, target):
+            return await self._stream(request, target, identity, verb)
+        metadata_form = None if verb in _ON_COLLECTIONS else requested_metadata(request)
         if verb not in _READS and target.kind.conversion is not None:
             target = local_conversion.stored_target(target)
-            return local_conversion.translate_response(target, await self._verb(request, target, verb))
-        if not is_stream(request, target):
-            return await self._verb(request, target, verb)
+            response = local_conversion.translate_response(target, await self._verb(request, target, verb))
+        else:
+            response = await self._verb(request, target, verb)
+        if metadata_form is not None and isinstance(response, Response):
+            return metadata_form.response(response)
+        return response
+
+    async def _stream(self, request: Request, target: ResourceTarget, identity: Identity, verb: str) -> AnyResponse:
         self._stream_limiter.check(identity)
         if target.subresource in (*_CONNECTING, PROXY):
             await self._objects.admission(target, identity, dry_run=False).connect(request)

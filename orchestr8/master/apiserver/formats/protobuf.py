@@ -25,7 +25,7 @@ from orchestr8.master.apiserver.messages import HttpError
 
 CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
-_MAGIC = b"k8s\x00"
+MAGIC = b"k8s\x00"
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
 # The value of a field on the wire: a varint, a fixed-width number, or bytes.
@@ -46,10 +46,10 @@ def decode(body: bytes) -> dict[str, Any]:
     Raises BadRequest naming the field that cannot be read, and HttpError 415 for a kind that cannot be sent as
     protobuf.
     """
-    if not body.startswith(_MAGIC):
+    if not body.startswith(MAGIC):
         raise BadRequest("a protobuf body must start with k8s and a zero byte")
     try:
-        parts = dict(_fields(body[len(_MAGIC) :]))
+        parts = dict(_fields(body[len(MAGIC) :]))
         type_meta = _message(protobuf_schema.META, "TypeMeta", _bytes(parts.get(1, b"")), 1)
         kind, api_version = type_meta.get("kind", ""), type_meta.get("apiVersion", "")
         home = protobuf_schema.api_version_of(api_version, kind)

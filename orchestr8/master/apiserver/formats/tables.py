@@ -19,7 +19,8 @@ from orchestr8.api import codec
 from orchestr8.api.kind import Kind
 from orchestr8.api.meta import ListMeta, Object
 from orchestr8.errors import BadRequest
-from orchestr8.master.apiserver.messages import HttpError, Request
+from orchestr8.master.apiserver.formats.accept import MetaMediaType, meta_media_types
+from orchestr8.master.apiserver.messages import JSON, HttpError, Request
 from orchestr8.store.stored import StoredObject
 
 CONTENT_TYPE = "application/json;as=Table;g=meta.k8s.io;v=v1"
@@ -37,7 +38,7 @@ class IncludeObject(Enum):
 
 def requested_table(request: Request) -> IncludeObject | None:
     """Return what the client wants beside the cells, or None when it wants no table. Raises BadRequest."""
-    if not any(_accepts_table(part) for part in request.headers.get("accept", "").split(",")):
+    if not _accepts_table(request.headers.get("accept", "")):
         return None
     requested = request.query.text("includeObject") or IncludeObject.METADATA.value
     try:
@@ -131,12 +132,5 @@ def _raw(obj: Object) -> msgspec.Raw:
     return msgspec.Raw(codec.encode(obj))
 
 
-def _accepts_table(part: str) -> bool:
-    media_type, *parameters = (piece.strip() for piece in part.split(";"))
-    values = dict(parameter.partition("=")[::2] for parameter in parameters)
-    return (
-        media_type == "application/json"
-        and values.get("as") == "Table"
-        and values.get("g") == "meta.k8s.io"
-        and values.get("v") == "v1"
-    )
+def _accepts_table(accept: str) -> bool:
+    return "Table" in accept and MetaMediaType(JSON, "Table", "v1") in meta_media_types(accept)

@@ -1,4 +1,4 @@
-"""List the objects of a collection at the requested revision, in pages, as JSON or as a table.
+"""List the objects of a collection at the requested revision, in pages, whole, as a table or as metadata.
 
 Without a resourceVersion, the list is linearizable; "0" answers from memory; N answers with a state at least that new.
 A list that ``limit`` cuts continues at the revision of its first page, rebuilt from the history, so that all pages
@@ -22,6 +22,7 @@ from orchestr8.api.meta import ListMeta
 from orchestr8.errors import BadRequest, Expired, Invalid
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import tables
+from orchestr8.master.apiserver.formats.metadata import requested_metadata
 from orchestr8.master.apiserver.messages import AnyResponse, Query, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.selection import (
@@ -56,14 +57,17 @@ class ListPage:
 async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Request) -> AnyResponse:
     """Return the selected objects, or one page of them. Raises BadRequest, Invalid and Expired."""
     selected = parse_selection(target, request.query)
+    metadata_form = requested_metadata(request, of_list=True)
     page = await _page(deps, await _view(deps, request.query), selected, request.query)
     form = tables.requested_table(request)
     if form is not None:
         table = await tables.list_table(target.kind, page.stored, page.meta, form, deps.clock.now())
         return Response(body=table, content_type=tables.CONTENT_TYPE)
+    items = [each.json for each in page.stored]
+    if metadata_form is not None:
+        return await metadata_form.list(page.meta, items)
     head = f'{{"kind":"{target.kind.list_kind}","apiVersion":"{target.kind.api_version}","metadata":'.encode()
     head += codec.encode(page.meta) + b',"items":['
-    items = [each.json for each in page.stored]
     if sum(map(len, items)) <= _SINGLE_WRITE_BYTES:
         items = items or [b""]
         items[0] = head + items[0]  # so that the whole is copied only once

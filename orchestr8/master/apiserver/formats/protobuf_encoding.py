@@ -1,0 +1,77 @@
+"""Encode the messages of meta/v1 as protobuf, from the value of their JSON: the reverse of protobuf.py.
+
+Only clients that want metadata and accept no JSON are answered so.
+Source: Kubernetes' runtime/serializer/protobuf, generated.proto of meta/v1.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+
+from orchestr8.master.apiserver.formats import protobuf_schema
+from orchestr8.master.apiserver.formats.protobuf import MAGIC
+from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
+
+
+def envelope(api_version: str, kind: str, fields: bytes) -> bytes:
+    """Return a whole body: the encoded fields of an object, behind its version and kind."""
+    return MAGIC + _delimited(1, message("TypeMeta", {"apiVersion": api_version, "kind": kind})) + _delimited(2, fields)
+
+
+def list_fields(meta: Mapping[str, Any], items: Iterable[bytes]) -> bytes:
+    return _delimited(1, message("ListMeta", meta)) + b"".join(_delimited(2, item) for item in items)
+
+
+def watch_event(type_: str, body: bytes) -> bytes:
+    """Return an event as a watch sends it: behind its length, and without an envelope of its own."""
+    event = _delimited(1, type_.encode()) + _delimited(2, _delimited(1, body))
+    return len(event).to_bytes(4, "big") + event
+
+
+def message(name: str, value: Mapping[str, Any]) -> bytes:
+    """Return the fields of the message ``name``."""
+    parts = []
+    for number, field in protobuf_schema.message_fields(protobuf_schema.META, name).items():
+        content: Any = value if field.instead else value.get(field.name)
+        if content is None:
+            continue
+        if field.map:
+            entries = (_delimited(1, key.encode()) + _field(2, field, each) for key, each in content.items())
+            parts += [_delimited(number, entry) for entry in entries]
+        else:
+            parts += [_field(number, field, each) for each in (content if field.repeated else (content,))]
+    return b"".join(parts)
+
+
+def _field(number: int, field: ProtobufField, value: Any) -> bytes:
+    match field.type:
+        case "integer" | "flag":
+            return _integer(number, value)
+        case "text":
+            return _delimited(number, value.encode())
+        case "json":
+            return _delimited(number, msgspec.json.encode(value))
+        case "Time":
+            return _delimited(number, _integer(1, int(msgspec.convert(value, dt.datetime).timestamp())))
+    return _delimited(number, message(field.type, value))
+
+
+def _integer(number: int, value: int) -> bytes:
+    return _varint(number << 3) + _varint(value & (1 << 64) - 1)
+
+
+def _delimited(number: int, payload: bytes) -> bytes:
+    return _varint(number << 3 | 2) + _varint(len(payload)) + payload
+
+
+def _varint(value: int) -> bytes:
+    encoded = bytearray()
+    while value >= 0x80:
+        encoded.append(value & 0x7F | 0x80)
+        value >>= 7
+    encoded.append(value)
+    return bytes(encoded)
