@@ -2,6 +2,7 @@
 
 A certificate's common name is the user and its organizations are the groups, as in Kubernetes ("Authenticating"). A
 token must be valid whenever one is sent, even beside a certificate: the certificate only counts when there is no token.
+Without either, only health and version can be asked for, as ``system:anonymous``.
 """
 
 from __future__ import annotations
@@ -24,12 +25,13 @@ _SERVICE_ACCOUNT = "system:serviceaccount:"
 _AUTHENTICATION = "authentication.k8s.io"
 AUTHENTICATED, UNAUTHENTICATED = "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
+_PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/version/"})  # for load balancers and probes
 
 
 def authenticate(
     request: Request, verifier: Callable[[str], Identity | None], is_master: Callable[[str], bool] = lambda name: True
 ) -> Identity:
-    """Return the identity that sent the request, in the group system:authenticated. Raises Unauthenticated.
+    """Return the identity that sent the request, with its default group. Raises Unauthenticated.
 
     ``is_master`` tells whether a name belongs to a current master: the certificate of a removed master is refused.
     """
@@ -45,14 +47,13 @@ def authenticate(
         if MASTERS in groups and not is_master(name.rpartition(":")[2]):
             raise Unauthenticated(f"{name} is no master of this cluster (any more)")
         return with_default_group(Identity(name, groups))
+    if request.certificate is None and request.path in _PUBLIC_PATHS and request.method in ("GET", "HEAD"):
+        return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     raise Unauthenticated("Unauthorized")
 
 
 def with_default_group(identity: Identity) -> Identity:
-    """Add the group that every identity belongs to.
-
-    Nobody can authenticate as ``system:anonymous``, but it may be impersonated.
-    """
+    """Add the group that every identity belongs to; ``system:anonymous``, which may be impersonated, has its own."""
     group = UNAUTHENTICATED if identity.user == ANONYMOUS else AUTHENTICATED
     if group in identity.groups:
         return identity

@@ -10,6 +10,7 @@ import msgspec
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.authentication import ANONYMOUS
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
@@ -74,7 +75,7 @@ class PathHandler:
                 return Response(body=b"ok", content_type=TEXT)
             case ["readyz", *_]:
                 if reason := self._deps.ready_fn():
-                    raise Unavailable(reason)
+                    raise Unavailable("not ready: reason withheld" if identity.user == ANONYMOUS else reason)
                 return Response(body=b"ok", content_type=TEXT)
             case [".well-known", "openid-configuration"]:
                 return self._tokens.configuration()

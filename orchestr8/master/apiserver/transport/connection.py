@@ -112,7 +112,7 @@ class HttpConnection:
                     self._headers.learn(data, request.headers)
                 response = await self._server.handler(request)
                 if not isinstance(response, Response) or response.status != HTTPStatus.UNAUTHORIZED:
-                    self._authenticated()
+                    self._accepted(request)
                 if repeated_request is not None:
                     if isinstance(response, Response) and (encoded := encode_response(response)):
                         await self._send(encoded)
@@ -168,8 +168,13 @@ class HttpConnection:
         request = self._to_request(head.method.decode("ascii"), head.target.decode("ascii"), parse_headers(head))
         if has_body(head):
             self._server.check_before_body(request)
-            self._authenticated()
+            self._accepted(request)
         return msgspec.structs.replace(request, body=await self._read_body(head, reserve))
+
+    def _accepted(self, request: Request) -> None:
+        """Count the client as authenticated, unless its request got in without credentials, as health checks do."""
+        if request.certificate is not None or request.headers.get("authorization"):
+            self._authenticated()
 
     def _to_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Request:
         return build_request(method, target, headers, body, self._certificate, self._remote)

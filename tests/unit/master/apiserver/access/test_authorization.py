@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import http.client
+import ssl
+
 import pytest
 import trio
 import trio.testing
 
 from orchestr8 import limits
+from orchestr8.client import access
 from orchestr8.master.apiserver.messages import ClientCertificate
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
@@ -18,11 +23,34 @@ SECRETS = "/api/v1/namespaces/default/secrets"
 MERGE = "application/merge-patch+json"
 
 
-@pytest.mark.parametrize("path", [PODS, "/version", "/api", "/openapi/v3", "/readyz", "/metrics", "/nowhere"])
+@pytest.mark.parametrize("path", [PODS, "/", "/api", "/openapi/v3", "/readyz/etcd", "/metrics", "/nowhere"])
 async def test_who_cannot_be_told_is_not_let_in(api: Api, path: str) -> None:
     answer = await api.call("GET", path, who=None)
     assert answer.status == 401 and answer.value["reason"] == "Unauthorized"
     assert answer.headers["www-authenticate"].startswith("Bearer")
+
+
+@pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz", "/version"])
+async def test_health_and_version_need_no_credentials_as_in_kubernetes(api: Api, kubernetes_server, path: str) -> None:
+    assert kubernetes_server_status(kubernetes_server, path) == (await api.call("GET", path, who=None)).status == 200
+    assert (await api.call("GET", path, who=None, authorization="Bearer wrong")).status == 401
+    assert (await api.call("POST", path, who=None)).status == 401
+    assert (await api.call("GET", path, who=None, impersonate_user="tom")).status == 403
+
+
+def kubernetes_server_status(server, path: str) -> int:
+    context = ssl.create_default_context(cadata=access.load([server.kubeconfig]).ca_pem.decode())
+    with contextlib.closing(
+        http.client.HTTPSConnection(server.url.removeprefix("https://"), context=context)
+    ) as client:
+        client.request("GET", path)
+        return client.getresponse().status
+
+
+async def test_why_a_master_is_not_ready_is_withheld_from_strangers(api: Api) -> None:
+    api.ready = "m2 and m3 do not answer"
+    answer = await api.call("GET", "/readyz", who=None)
+    assert (answer.status, answer.value["message"]) == (503, "not ready: reason withheld")
 
 
 async def test_a_token_lets_in_and_a_wrong_one_does_not(api: Api) -> None:
