@@ -50,7 +50,7 @@ async def serve_socket(
     except (RemoteProtocolError, LocalProtocolError, UnicodeError) as error:
         raise BadRequest(f"this is not a WebSocket handshake: {error}") from error
     await send(accept)
-    socket = _WebSocket(connection, receive, send, leftover)
+    socket = _WebSocket(connection, receive, send, leftover, text="base64" in response.subprotocol)
     code = _GOING_AWAY
     with endless:
         try:
@@ -63,8 +63,11 @@ async def serve_socket(
 
 
 class _WebSocket:
-    def __init__(self, connection: wsproto.WSConnection, receive: Receive, send: Send, leftover: bytes) -> None:
+    def __init__(
+        self, connection: wsproto.WSConnection, receive: Receive, send: Send, leftover: bytes, *, text: bool
+    ) -> None:
         self._connection = connection
+        self._text = text  # Kubernetes' base64 protocols are for clients that can only read text
         self._receive_bytes = receive
         self._send_bytes = send
         self._sending = trio.Lock()
@@ -88,7 +91,9 @@ class _WebSocket:
         if self._closed:
             raise ClientGone
         try:
-            await self._write(events.BytesMessage(data=message))
+            await self._write(
+                events.TextMessage(data=message.decode()) if self._text else events.BytesMessage(data=message)
+            )
         except LocalProtocolError as error:  # its close frame has been read, but not yet handled
             raise ClientGone from error
 
