@@ -7,14 +7,16 @@ TLS ends in the pod itself.
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 from urllib.parse import urlsplit
 
 import h11
+import msgspec
 import trio
 
 from orchestr8 import limits
@@ -25,6 +27,19 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.pod_connections import PodStream, ready_endpoints, start_tls
 
 _RECEIVE_BYTES = 64 * 1024
+_SHOWN_BYTES = 2_048  # of the body of a failure
+# What Kubernetes' client makes of a status; with other statuses it shows the body.
+_STATUS_TEXTS = {
+    400: "the server rejected our request for an unknown reason",
+    401: "the server has asked for the client to provide credentials",
+    404: "the server could not find the requested resource",
+    405: "the server does not allow this method on the requested resource",
+    409: "the server reported a conflict",
+    429: "the server has received too many requests and has asked us to try again later",
+    503: "the server is currently unable to handle the request",
+    504: "the server was unable to return a response in the time allotted, but may still be processing the request",
+}
+_UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})  # OpenSSL's results of a verification
 
 
 class WebhookCallFailed(Exception):
@@ -36,22 +51,37 @@ async def post_review(deps: ApiDeps, client: WebhookClientConfig, review: bytes,
 
     Raises WebhookCallFailed, in the words that Kubernetes' clients match.
     """
+    query = f"?timeout={seconds:g}s"
     try:
         with trio.fail_after(seconds):
             async with connect_to_webhook(deps, client) as connection:
-                return await _post(connection, review)
+                return await _post(connection, query, review)
     except trio.TooSlowError as error:
         cause: Exception = error
         reason = "context deadline exceeded"
     # A ValueError comes from an address or a CA bundle that cannot be read.
     except (OSError, ValueError, trio.BrokenResourceError, h11.ProtocolError) as error:
-        cause, reason = error, str(error.__cause__ or error) or type(error).__name__
+        cause, reason = error, _in_words_of_go(error.__cause__ or error, client)
     except Orchestr8Error as error:
         cause, reason = error, error.message
-    raise WebhookCallFailed(f'Post "{_address(client)}?timeout={seconds:g}s": {reason}') from cause
+    raise WebhookCallFailed(f'Post "{_address(client)}{query}": {reason}') from cause
 
 
-async def _post(webhook: WebhookConnection, body: bytes) -> bytes:
+def _in_words_of_go(error: BaseException, client: WebhookClientConfig) -> str:
+    """Describe a failed connection as Go does: installers wait and repeat when they read these words."""
+    if isinstance(error, BaseExceptionGroup):  # one error for each address of the host
+        error = error.exceptions[0]
+    if isinstance(error, ssl.SSLCertVerificationError):
+        is_unknown = error.verify_code in _UNKNOWN_AUTHORITY
+        problem = "certificate signed by unknown authority" if is_unknown else error.verify_message
+        return f"tls: failed to verify certificate: x509: {problem}"
+    if isinstance(error, ConnectionRefusedError) and error.errno:
+        url = urlsplit(_address(client))
+        return f"dial tcp {url.hostname}:{url.port or 443}: connect: {os.strerror(error.errno).lower()}"
+    return str(error) or type(error).__name__
+
+
+async def _post(webhook: WebhookConnection, query: str, body: bytes) -> bytes:
     http = h11.Connection(h11.CLIENT)
     headers = [
         ("host", webhook.host),
@@ -60,14 +90,17 @@ async def _post(webhook: WebhookConnection, body: bytes) -> bytes:
         ("content-length", str(len(body))),
         ("connection", "close"),
     ]
-    request = h11.Request(method="POST", target=webhook.path, headers=headers)
+    request = h11.Request(method="POST", target=webhook.path + query, headers=headers)
     parts: list[Any] = [http.send(each) for each in (request, h11.Data(data=body), h11.EndOfMessage())]
     await webhook.stream.send_all(b"".join(part for part in parts if part))
     status, received = 0, bytearray()
     while True:
         match event := http.next_event():
             case h11.NEED_DATA:
-                http.receive_data(bytes(await webhook.stream.receive_some(_RECEIVE_BYTES)))
+                data = bytes(await webhook.stream.receive_some(_RECEIVE_BYTES))
+                if not data and not status:
+                    raise Unavailable("EOF")
+                http.receive_data(data)
             case h11.Response():
                 status = event.status_code
             case h11.Data():
@@ -76,11 +109,24 @@ async def _post(webhook: WebhookConnection, body: bytes) -> bytes:
                     raise WebhookCallFailed(f"the answer has more than {limits.HTTP_BODY_BYTES} bytes")
             case h11.EndOfMessage():
                 break
-            case h11.ConnectionClosed():
-                raise WebhookCallFailed("the connection was closed without an answer")
-    if status != 200:
-        raise WebhookCallFailed(f"it answered {status}: {bytes(received[:200]).decode(errors='replace')}")
+    if not 200 <= status <= 206:
+        raise WebhookCallFailed(_failure_text(status, bytes(received[:_SHOWN_BYTES])))
     return bytes(received)
+
+
+class _Status(msgspec.Struct):
+    kind: Literal["Status"]
+    message: str
+
+
+def _failure_text(status: int, body: bytes) -> str:
+    with suppress(msgspec.MsgspecError, ValueError):
+        return msgspec.json.decode(body, type=_Status).message
+    text = body.decode(errors="replace").strip()
+    if status >= 500 and status not in _STATUS_TEXTS:
+        quoted = msgspec.json.encode(text).decode()
+        return f"an error on the server ({quoted}) has prevented the request from succeeding"
+    return _STATUS_TEXTS.get(status, text)
 
 
 def _address(client: WebhookClientConfig) -> str:
@@ -121,8 +167,8 @@ async def connect_to_webhook(deps: ApiDeps, client: WebhookClientConfig) -> Asyn
 @asynccontextmanager
 async def _connect_to_service(deps: ApiDeps, reference: ServiceReference) -> AsyncIterator[trio.abc.Stream]:
     """Connect to the first ready endpoint of the Service that can be reached."""
-    name = f"service {reference.namespace}/{reference.name}"
-    failure, view = f"{name} has no ready endpoint for port {reference.port}", deps.store.view()
+    name = f'service "{reference.name}"'
+    failure, view = f"no endpoints available for {name}", deps.store.view()
     service = view.get(Service, reference.namespace, reference.name)
     if service is None:
         raise Unavailable(f"{name} not found")

@@ -217,7 +217,7 @@ def converted_objects(body: bytes, uid: str, before: Sequence[CustomObject], api
     except (BadRequest, msgspec.ValidationError) as error:
         raise NotConverted(f"the answer is no ConversionReview: {error}") from error
     if uid and response.uid != uid:
-        raise NotConverted(f"expected response.uid={uid!r}, got {response.uid[:80]!r}")
+        raise NotConverted(f'expected response.uid="{uid}", got "{response.uid[:80]}"')
     if response.result.status != "Success":
         raise NotConverted(response.result.message or f"response.result.status is {response.result.status[:40]!r}")
     converted = response.converted_objects or []

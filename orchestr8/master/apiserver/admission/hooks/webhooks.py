@@ -56,7 +56,7 @@ class AdmissionResponse(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _Review(msgspec.Struct, frozen=True):
-    response: AdmissionResponse
+    response: AdmissionResponse | None = None
 
 
 async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionReview) -> tuple[Any, list[str]]:
@@ -144,7 +144,7 @@ async def _response(deps: ApiDeps, webhook: ValidatingWebhook, review: Admission
     try:
         response = await call_webhook(deps, webhook, review)
     except WebhookCallFailed as error:
-        _fail_unless_ignored(webhook, f"failed to call webhook: {error}")
+        _fail_unless_ignored(webhook, str(error))
         return None
     if response.allowed:
         return response
@@ -172,7 +172,7 @@ def _patched(webhook: MutatingWebhook, review: AdmissionReview, response: Admiss
     if not response.patch or review.object is None:
         return None
     if response.patch_type != "JSONPatch":
-        _fail_unless_ignored(webhook, f"patchType {response.patch_type[:40]!r} is not JSONPatch")
+        _fail_unless_ignored(webhook, f'unsupported patch type "{response.patch_type[:40]}"')
         return None
     kind = review.target.kind
     try:
@@ -187,13 +187,27 @@ async def call_webhook(deps: ApiDeps, webhook: ValidatingWebhook, review: Admiss
     """Return the webhook's answer to an admission review. Raises WebhookCallFailed."""
     uid, version = deps.names.uid(), review_version(webhook.admission_review_versions)
     payload = {"kind": "AdmissionReview", "apiVersion": f"admission.k8s.io/{version}", "request": review.request(uid)}
-    body = await post_review(deps, webhook.client_config, msgspec.json.encode(payload), webhook.timeout_seconds or 10)
     try:
+        body = await post_review(deps, webhook.client_config, msgspec.json.encode(payload), _timeout_seconds(webhook))
         response = msgspec.json.decode(body, type=_Review).response
+    except WebhookCallFailed as error:
+        raise WebhookCallFailed(f"failed to call webhook: {error}") from error
     except (msgspec.MsgspecError, ValueError) as error:
-        raise WebhookCallFailed(f"the answer is no AdmissionReview: {error}") from error
+        raise WebhookCallFailed(f"failed to call webhook: the answer is no AdmissionReview: {error}") from error
+    if response is None:
+        raise WebhookCallFailed("received invalid webhook response: webhook response was absent")
     if version == "v1beta1":  # its answers need no uid and no patchType
         return msgspec.structs.replace(response, patch_type="JSONPatch")
-    if response.uid != uid:
-        raise WebhookCallFailed(f"expected response.uid={uid!r}, got {response.uid[:80]!r}")
+    if problem := _response_problem(webhook, response, uid):
+        raise WebhookCallFailed(f"received invalid webhook response: {problem}")
     return response
+
+
+def _response_problem(webhook: ValidatingWebhook, response: AdmissionResponse, uid: str) -> str:
+    """Return what is wrong with an answer of version v1, or ""."""
+    if response.uid != uid:
+        return f'expected response.uid="{uid}", got "{response.uid[:80]}"'
+    if isinstance(webhook, MutatingWebhook) and bool(response.patch) != bool(response.patch_type):
+        has, lacks = ("patch", "patchType") if response.patch else ("patchType", "patch")
+        return f"webhook returned response.{has} but not response.{lacks}"
+    return ""
