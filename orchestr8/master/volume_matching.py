@@ -21,6 +21,8 @@ from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_o
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.info import node_info
 
+NO_PROVISIONER = "kubernetes.io/no-provisioner"
+
 
 def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
     """Return the newest class that is marked as the default; among equally old ones the first by name."""
@@ -126,6 +128,11 @@ def selected_node(claim: PersistentVolumeClaim) -> str:
 
 def is_local(storage_class: StorageClass | None) -> bool:
     return storage_class is not None and storage_class.provisioner == storage.PROVISIONER
+
+
+def has_external_provisioner(storage_class: StorageClass | None) -> bool:
+    """Return whether another program makes the class's volumes."""
+    return storage_class is not None and storage_class.provisioner not in (storage.PROVISIONER, NO_PROVISIONER)
 
 
 def waits_for_pod(storage_class: StorageClass | None) -> bool:

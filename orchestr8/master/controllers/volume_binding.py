@@ -1,4 +1,4 @@
-""""""
+"""Bind each claim to a volume: one that exists, a new folder on a node, or one that another provisioner makes."""
 
 from __future__ import annotations
 
@@ -36,6 +36,8 @@ from orchestr8.store.view import Change, View
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 _BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+# External provisioners take up only the claims that name them here; older ones read the second name.
+_PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
 NAME = "persistentvolume-controller"
 _ALL = Key("PersistentVolumeClaim", "", "")
 
@@ -183,6 +185,8 @@ class _Binder:
         free_volume = rules.smallest_match(self._volumes.values(), claim, node)
         if free_volume is not None:
             return self._bound(claim, free_volume)
+        if chosen is not None and rules.has_external_provisioner(chosen):
+            return self._handed_over(claim, chosen, node)
         if not rules.is_local(chosen) or chosen is None:
             self._note(claim, *_nothing(claim, chosen))
             return claim
@@ -191,6 +195,21 @@ class _Binder:
             self._note(claim, "Warning", "ProvisioningFailed", message)
             return claim
         return self._provisioned(claim, chosen, node)
+
+    def _handed_over(
+        self, claim: PersistentVolumeClaim, chosen: StorageClass, node: Node | None
+    ) -> PersistentVolumeClaim:
+        """Return the claim with the annotations by which its provisioner learns of it, and of its node."""
+        message = (
+            f"Waiting for a volume to be created either by the external provisioner '{chosen.provisioner}' or manually"
+            " by the system administrator. If volume creation is delayed, please verify that the provisioner is running"
+            " and correctly registered."
+        )
+        self._note(claim, "Normal", "ExternalProvisioning", message)
+        annotations = {**claim.metadata.annotations, **dict.fromkeys(_PROVISIONER_ANNOTATIONS, chosen.provisioner)}
+        if node is not None:
+            annotations[storage.SELECTED_NODE] = node.metadata.name
+        return with_metadata(claim, annotations=annotations)
 
     def _node_for(self, claim: PersistentVolumeClaim) -> Node | None:
         """Return the node of the claim's first pod: chosen by the scheduler, or named by a pod."""
@@ -267,10 +286,7 @@ def _nothing(claim: PersistentVolumeClaim, chosen: StorageClass | None) -> tuple
         return "Normal", "FailedBinding", "no persistent volumes available for this claim and no storage class is set"
     if chosen is None:
         return "Warning", "ProvisioningFailed", f'storageclass.storage.k8s.io "{name}" not found'
-    if chosen.provisioner == "kubernetes.io/no-provisioner":
-        return "Warning", "ProvisioningFailed", "no existing volume fits, and the class makes none"
-    message = f'Waiting for a volume to be created by the external provisioner "{chosen.provisioner}"'
-    return "Normal", "ExternalProvisioning", message
+    return "Warning", "ProvisioningFailed", "no existing volume fits, and the class makes none"
 
 
 def _unlike(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:

@@ -111,6 +111,8 @@ def _released(view: View, volume: PersistentVolume, now: datetime) -> Plan:
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
         return _phase(volume, "Released", now)
     if not storage.is_ours(volume):
+        if storage.PROVISIONED_BY in volume.metadata.annotations:  # its provisioner deletes it when it sees this phase
+            return _phase(volume, "Released", now)
         reason = "nobody here can delete it: remove the data and the volume by hand, or set the policy to Retain"
         plan = _phase(volume, "Failed", now, reason)
         notes = (PlannedEvent(volume, "Warning", "VolumeFailedDelete", reason),) if plan.writes else ()

@@ -1,0 +1,53 @@
+"""Test what an external provisioner waits for, from a new claim to the end of its volume."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import StorageClass
+from orchestr8.master.volume_matching import claim_reference
+from tests.unit.master.volumes.objects import claim, local_class, node, pod, volume
+from tests.unit.master.volumes.test_binding import bind
+from tests.unit.master.volumes.test_lifecycle import delete, settle, volumes, world
+
+PROVISIONER = "example.com/nfs"
+ASKED = {
+    "volume.kubernetes.io/storage-provisioner": PROVISIONER,
+    "volume.beta.kubernetes.io/storage-provisioner": PROVISIONER,
+}
+
+
+def their_class(mode: str, provisioner: str = PROVISIONER) -> StorageClass:
+    return msgspec.structs.replace(local_class("theirs"), provisioner=provisioner, volume_binding_mode=mode)
+
+
+def test_a_claim_is_handed_to_its_provisioner_and_so_is_its_volume_at_the_end() -> None:
+    made = world(their_class("Immediate"), claim(of="theirs"))
+    waiting = made.get(PersistentVolumeClaim, "data")
+    assert waiting.metadata.annotations == ASKED
+    new = with_metadata(volume("new", of="theirs", policy="Delete"), annotations={storage.PROVISIONED_BY: PROVISIONER})
+    made.put(msgspec.structs.replace(new, spec=msgspec.structs.replace(new.spec, claim_ref=claim_reference(waiting))))
+    bind(made)
+    bound = made.get(PersistentVolumeClaim, "data")
+    assert (bound.status.phase, bound.spec.volume_name) == ("Bound", "new")
+    delete(made, bound)
+    settle(made)
+    assert volumes(made)["new"].status.phase == "Released"
+
+
+def test_a_claim_that_waits_for_a_pod_is_handed_over_with_its_node() -> None:
+    made = world(node("w1"), their_class("WaitForFirstConsumer"), claim(of="theirs"))
+    assert made.get(PersistentVolumeClaim, "data").metadata.annotations == {}
+    made.put(pod("web", "data", on="w1"))
+    bind(made)
+    assert made.get(PersistentVolumeClaim, "data").metadata.annotations == {**ASKED, storage.SELECTED_NODE: "w1"}
+
+
+@pytest.mark.parametrize("provisioner", ["kubernetes.io/no-provisioner", storage.PROVISIONER])
+def test_other_claims_are_handed_to_nobody(provisioner: str) -> None:
+    made = world(their_class("Immediate", provisioner), claim(of="theirs"))
+    assert made.get(PersistentVolumeClaim, "data").metadata.annotations == {}
