@@ -32,6 +32,8 @@ from orchestr8.worker.network.services.endpoints import (
 
 _AFFINITY_SECONDS = 10_800
 _PROTOCOLS = {"TCP": "tcp", "UDP": "udp"}
+# Whoever gives a Service one of these labels forwards its traffic in another way.
+_LEFT_ALONE_LABELS = ("service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name")
 _ANY_ADDRESS = ("", "0.0.0.0", "::")
 
 Name = tuple[str, str]  # namespace, name
@@ -62,8 +64,9 @@ def translate(
 ) -> ProxyState:
     """Return everything that the node ``before.node`` must translate.
 
-    Headless and ExternalName Services, and those without an address yet, have nothing to translate. If two Services
-    claim the same address or node port, the one whose name sorts first wins, and a Service wins over a pod.
+    Headless and ExternalName Services, those without an address yet and those labelled for another proxy have nothing
+    to translate. If two Services claim the same address or node port, the one whose name sorts first wins, and a
+    Service wins over a pod.
     """
     by_service: dict[Name, list[api.EndpointSlice]] = {}
     for part in slices:
@@ -71,6 +74,8 @@ def translate(
         by_service.setdefault((part.metadata.namespace or "", owner), []).append(part)
     translated: dict[Name, ServiceTranslation] = {}
     for service in services:
+        if any(label in service.metadata.labels for label in _LEFT_ALONE_LABELS):
+            continue
         name = (service.metadata.namespace or "", service.metadata.name or "")
         own_slices = tuple(by_service.get(name, ()))
         entry = before.services.get(name)

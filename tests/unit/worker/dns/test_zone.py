@@ -42,6 +42,12 @@ def zone() -> Zone:
         ("dns-version.cluster.local", {"TXT": ("1.1.0",)}),
         ("cluster.local", {"NS": ("ns.dns.cluster.local",)}),
         ("ns.dns.cluster.local", {"A": ("169.254.1.1",)}),
+        ("kube-system.svc.cluster.local", {}),
+        ("kube-dns.kube-system.svc.cluster.local", {"A": ("169.254.1.1",)}),
+        (
+            "_dns-tcp._tcp.kube-dns.kube-system.svc.cluster.local",
+            {"SRV": (SrvTarget(100, 53, "kube-dns.kube-system.svc.cluster.local"),)},
+        ),
         ("svc.cluster.local", {}),
         ("default.svc.cluster.local", {}),
         ("nowhere.svc.cluster.local", None),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from orchestr8.api.meta import Condition, ObjectMeta
+from orchestr8.api.meta import Condition, ObjectMeta, with_metadata
 from orchestr8.api.network import load_balancer as balancer
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import (
@@ -137,6 +137,11 @@ def test_one_address_may_have_its_ports_in_several_slices() -> None:
 def test_headless_external_and_unaddressed_services_have_nothing_to_translate() -> None:
     services = [service(ip="None"), service(ip=""), service(ip=None), service(type="ExternalName", ip="10.96.0.9")]
     assert translated(services, [part(endpoint("10.70.1.5"))]) == ()
+
+
+@pytest.mark.parametrize("label", ["service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name"])
+def test_a_service_labelled_for_another_proxy_is_left_alone(label: str) -> None:
+    assert translated([with_metadata(service(), labels={label: ""})], [part(endpoint("10.70.1.5"))]) == ()
 
 
 def test_policies_and_affinity_come_from_the_spec_with_kubernetes_defaults() -> None:
