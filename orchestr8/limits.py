@@ -70,9 +70,10 @@ AUDIT_FILE_BYTES = 50 * MIB
 AUDIT_FILES = 10
 
 # -- objects and the store ----------------------------------------------------------------------------
-OBJECT_BYTES = 256 * KIB
-OBJECT_BYTES_DATA = 1 * MIB + 64 * KIB  # Secret and ConfigMap: 1 MiB of data as in Kubernetes, plus metadata
-TXN_BYTES = 1_280 * KIB  # a full Secret or ConfigMap and what is written with it share one log entry
+OBJECT_BYTES = 1_536 * KIB  # what Kubernetes' store takes in one request
+OBJECT_BYTES_DATA = 1_792 * KIB  # Secret and ConfigMap: 1 MiB of data, which base64 makes a third longer, and metadata
+# The largest object and what is written with it. Only the master that proposes checks this, so older ones apply it too.
+TXN_BYTES = 1_920 * KIB
 TXN_WRITES = 1_024
 LOG_ENTRY_BYTES = 2 * MIB  # one batch of transactions; stays below the append batch of the log
 APPEND_BATCH_BYTES = 4 * MIB
@@ -167,6 +168,8 @@ EVENT_KEEP_SECONDS = 3_600  # Kubernetes keeps events for an hour too
 EVENTS_KEPT = 5_000
 
 assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_BATCH_BYTES <= RPC_FRAME_BYTES
+# A frame holds messages up to half an entry and one more, whose entry holds as much and one transaction more.
+assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
 assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_PER_CONNECTION
 assert HTTP_REQUESTS_PER_USER < PROPOSALS_IN_FLIGHT

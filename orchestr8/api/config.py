@@ -144,7 +144,7 @@ def check_config_map(errors: FieldErrors, config_map: ConfigMap) -> None:
         errors.invalid(f"binaryData.{key}", key, "duplicate of key present in data")
     size = sum(len(text.encode()) for text in config_map.data.values())
     if size + sum(map(len, config_map.binary_data.values())) > DATA_BYTES:
-        errors.too_long("", DATA_BYTES)
+        errors.too_long("[]", DATA_BYTES)  # how Kubernetes names the whole object
 
 
 def check_config_map_update(errors: FieldErrors, old: ConfigMap, new: ConfigMap) -> None:

@@ -279,7 +279,7 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Node", "spec.taints[0].effect", "Never", "spec.taints[0].effect", "Unsupported value"),
     ("Node", "spec.podCIDRs", ["x"], "spec.podCIDRs[0]", "valid network"),
     ("ConfigMap", "data", {"a/b": "c"}, "data.a/b", "a key must consist of"),
-    ("ConfigMap", "data", {"a": "x" * (1024 * 1024 + 1)}, "", "Too long"),
+    ("ConfigMap", "data", {"a": "x" * (1024 * 1024 + 1)}, "[]", "Too long"),
     ("ConfigMap", "binaryData", {"a.b": "eA=="}, "binaryData.a.b", "duplicate of key present in data"),
     ("Secret", "type", "kubernetes.io/tls", "data[tls.crt]", "Required value"),
     ("Secret", "data", {"..": "eA=="}, "data...", "must not start with '..'"),

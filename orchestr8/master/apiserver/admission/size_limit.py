@@ -7,11 +7,10 @@ from typing import Any
 from orchestr8 import limits
 from orchestr8.api import codec
 from orchestr8.api.config import ConfigMap, Secret
-from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import Cause
 
-_LARGE = ConfigMap | Secret | CustomResourceDefinition
+_LARGE = ConfigMap | Secret
 _COMPLETION_BYTES = 4 * limits.KIB  # left for what admission adds to a new object
 
 

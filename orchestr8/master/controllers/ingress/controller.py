@@ -25,7 +25,7 @@ from orchestr8.api.network.ingress import (
     IngressStatus,
 )
 from orchestr8.api.pods.pod import Pod
-from orchestr8.limits import OBJECT_BYTES_DATA
+from orchestr8.limits import KIB
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.ingress import caddy, proxy_pods, routing
@@ -46,7 +46,7 @@ WATCHED_KINDS = (
 )
 _ALL = Key("Ingress", "", "")
 _RARE = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-_CONFIG_BYTES_MAX = OBJECT_BYTES_DATA * 7 // 10  # base64 in the object makes four of three
+_CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:

@@ -78,7 +78,7 @@ def _volumes(count: int) -> dict[str, Any]:
     return _pod(_container(volumeMounts=mounts), volumes=[{"name": f"v{n}", "emptyDir": {}} for n in range(count)])
 
 
-# What is long, where it is made, how, and how many fit into an object.
+# What is long, where it is made, how, and how many make it long.
 LONG: dict[str, tuple[str, Callable[[int], dict[str, Any]], int]] = {
     "keys": (f"{CORE}/configmaps", lambda n: config_map("x", **_keys(n)), 28_000),
     "labels": (f"{CORE}/configmaps", lambda n: {"metadata": {"name": "x", "labels": _keys(n)}}, 28_000),
@@ -159,7 +159,7 @@ async def test_cost_grows_with_length_not_with_its_square(api: Api, no_collectio
 
 @pytest.mark.parametrize("grows", [False, True])
 async def test_an_object_without_room_for_its_managers_is_stored_without_them(api: Api, grows: bool) -> None:
-    path, data = f"{CORE}/configmaps", {f"k{number}": "x" for number in range(70_000)}
+    path, data = f"{CORE}/configmaps", {f"k{number}": "x" for number in range(110_000)}
     stored = await api.made("POST", path, _named(data={"k0": "x"} if grows else data))
     if grows:
         stored = await api.made("PATCH", f"{path}/x", {"data": data}, content_type=MERGE)
@@ -169,7 +169,7 @@ async def test_an_object_without_room_for_its_managers_is_stored_without_them(ap
 
 
 async def test_an_apply_without_room_for_its_managers_names_them(api: Api) -> None:
-    config = _named(apiVersion="v1", kind="ConfigMap", data=_keys(40_000))
+    config = _named(apiVersion="v1", kind="ConfigMap", data=_keys(65_000))
     path = f"{CORE}/configmaps/x?fieldManager=test"
     answer = await api.call("PATCH", path, config, content_type="application/apply-patch+yaml")
     assert answer.status == 422 and "of them are metadata.managedFields" in answer.value["message"]
@@ -204,9 +204,9 @@ async def test_the_loop_goes_on_while_a_long_object_is_worked_on(api: Api, no_co
 
 
 async def test_what_is_far_too_long_is_refused_before_it_grows(api: Api, no_collection: None) -> None:
-    """Use containers of 250 KB that defaults would turn into an object of 4 MB."""
+    """Use containers of 1.7 MB that defaults would turn into an object of 10 MB."""
     await _cost(api, f"{CORE}/pods", _pod())
-    body = json.dumps(_pod(*(_container(f"c{number}") for number in range(8_000)))).encode()
+    body = json.dumps(_pod(*(_container(f"c{number}") for number in range(55_000)))).encode()
     share, answer = await _share_of_the_loop(api, "POST", f"{CORE}/pods", body)
     assert answer.status == 422 and "Too long" in answer.value["message"]
     assert share < 0.2

@@ -180,7 +180,7 @@ async def test_a_service_gets_its_address_in_the_answer(api: Api) -> None:
 
 
 async def test_an_object_that_is_too_large_is_refused_by_its_field(api: Api) -> None:
-    answer = await api.call("POST", CONFIG_MAPS, config_map(a="x" * 1_200_000))
+    answer = await api.call("POST", CONFIG_MAPS, config_map(a="x" * 2_000_000))
     assert answer.status == 422
     assert {cause["field"] for cause in answer.value["details"]["causes"]} >= {"data"}
 

@@ -128,3 +128,19 @@ def _deps(world: World, name: str) -> ApiDeps:
     deps = world.masters[name].deps
     assert deps is not None
     return deps
+
+
+async def test_the_longest_objects_reach_every_master_when_they_come_at_once(autojump_clock: object) -> None:
+    async with world_of(seed=15, masters=3, workers=0) as world:
+        leader = await _leader(world)
+        apis = {name: ApiHandler(_deps(world, name)) for name in world.masters}
+        follower = next(api for name, api in apis.items() if name != leader)
+        # One that just leaves room in a batch for another, and those that JSON makes nearly as long as may be.
+        texts = {"a": "x" * 1_040_000, "b": "\n" * 910_000, "c": "x" * 1_040_000, "d": "\n" * 910_000}
+        async with trio.open_nursery() as nursery:
+            for name, text in texts.items():
+                nursery.start_soon(_ask, follower, "POST", CONFIG_MAPS, config_map(name, text=text))
+        for api in apis.values():
+            for name, text in texts.items():
+                read = await _ask(api, "GET", f"{CONFIG_MAPS}/{name}")
+                assert isinstance(read, Response) and json.loads(read.body)["data"] == {"text": text}

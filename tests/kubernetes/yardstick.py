@@ -1,0 +1,92 @@
+"""Send one request to Kubernetes' own API server and to ours, and say in which ways the answers differ."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+from orchestr8.client import access
+from tests.kubernetes.server import Server
+from tests.unit.master.apiserver.local_api import Api
+
+JSON = "application/json"
+MERGE = "application/merge-patch+json"
+ABSENT = "(absent)"
+# What each server draws or counts for itself. Whether it is there is compared, its value is not.
+_CHOSEN = frozenset(
+    {
+        *("uid", "resourceVersion", "creationTimestamp", "deletionTimestamp", "time", "lastTransitionTime"),
+        *("lastUpdateTime", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"),
+        *("controller-uid", "batch.kubernetes.io/controller-uid"),
+    }
+)
+_TOKEN_VOLUME = re.compile(r"kube-api-access-\w+")
+
+
+@dataclass(frozen=True)
+class Answer:
+    status: int
+    warnings: tuple[str, ...]
+    value: Any
+
+    @property
+    def is_success(self) -> bool:
+        return self.status < 300
+
+
+class Kubernetes:
+    """Ask the real server as its administrator, over one connection."""
+
+    def __init__(self, server: Server) -> None:
+        place = urlsplit(server.url)
+        context = access.ssl_context(access.load([server.kubeconfig]))
+        self._connection = http.client.HTTPSConnection(place.hostname or "", place.port, timeout=60, context=context)
+
+    def ask(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> Answer:
+        payload = None if body is None else json.dumps(body)
+        self._connection.request(method, path, payload, {"Content-Type": content_type, "Accept": JSON})
+        response = self._connection.getresponse()
+        return _answer(response.status, response.headers.get_all("Warning", []), response.read())
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+async def ask_ours(api: Api, method: str, path: str, body: Any = None, content_type: str = JSON) -> Answer:
+    answered = await api.call(method, path, body, content_type=content_type)
+    return _answer(answered.status, answered.warnings, answered.body)
+
+
+@dataclass(frozen=True)
+class Yardstick:
+    kubernetes: Kubernetes
+    api: Api
+
+    async def ask(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> tuple[Answer, Answer]:
+        """Return Kubernetes' answer and ours."""
+        theirs = self.kubernetes.ask(method, path, body, content_type)
+        return theirs, await ask_ours(self.api, method, path, body, content_type)
+
+
+def value_differences(theirs: Any, ours: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """Yield path, Kubernetes' value and ours for every place at which two objects differ."""
+    if isinstance(theirs, dict) and isinstance(ours, dict):
+        for key in sorted((theirs.keys() | ours.keys()) - {"managedFields"}):
+            if not (key in _CHOSEN and theirs.get(key) and ours.get(key)):
+                below = f"{path}.{key}" if path else key
+                yield from value_differences(theirs.get(key, ABSENT), ours.get(key, ABSENT), below)
+    elif isinstance(theirs, list) and isinstance(ours, list) and len(theirs) == len(ours):
+        for index, pair in enumerate(zip(theirs, ours, strict=True)):
+            yield from value_differences(*pair, f"{path}[{index}]")
+    elif theirs != ours:
+        yield path, theirs, ours
+
+
+def _answer(status: int, headers: list[str], body: bytes) -> Answer:
+    texts = (re.sub(r"\\(.)", r"\1", header.removeprefix('299 - "').removesuffix('"')) for header in headers)
+    return Answer(status, tuple(sorted(texts)), json.loads(_TOKEN_VOLUME.sub("kube-api-access", body.decode())))
