@@ -2,10 +2,10 @@
 
 Every pod passes here, whether a user (apiserver/admission/) or a controller (controllers/transactions.py) creates it.
 Its account adds pull secrets, its RuntimeClass an overhead and node selector, its PriorityClass a priority and whether
-it may preempt others.
+it may preempt others. The cluster adds how long it stays on a node in trouble.
 
 Source: Kubernetes, "Configure Service Accounts for Pods", "Runtime Class", "Pod Overhead", "Pod Priority and
-Preemption", "Taints and Tolerations" (taint nodes by condition).
+Preemption", "Taints and Tolerations".
 """
 
 from __future__ import annotations
@@ -16,11 +16,12 @@ from orchestr8.api.cluster.priority import PREEMPTION_POLICIES, SYSTEM_CLASSES, 
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.config import Namespace, ServiceAccount
 from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods import host_paths, pod_security
-from orchestr8.api.pods.placement import TOLERATES_MEMORY_PRESSURE
+from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec
-from orchestr8.api.pods.resources import qos_class
+from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master import service_accounts, settings
 from orchestr8.master.namespace_limits import limit_ranges
 from orchestr8.master.namespace_limits.quota_enforcement import has_limits, limit_violation
@@ -29,9 +30,10 @@ from orchestr8.store.view import View
 _ACCOUNT = "default"
 
 
-def apply_admission(pod: Pod, view: View) -> Pod:
+def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
     """Return the pod with what its account, its namespace and its classes give it. Check ``refusal_reason`` first."""
     pod = limit_ranges.with_defaults(with_service_account(pod, view), view)
+    pod = change(pod, spec=with_default_tolerations(pod.spec, eviction_seconds))
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)
 
 
@@ -147,8 +149,7 @@ def _class_of(spec: PodSpec, view: View) -> RuntimeClass | None:
 
 
 def with_priority(pod: Pod, view: View) -> Pod:
-    """Return the pod with its priority and preemption policy, and a toleration of memory pressure unless it is
-    BestEffort.
+    """Return the pod with its priority and preemption policy.
 
     A pod of a class that does not exist gets the default: check ``priority_problem`` first.
     """
@@ -161,8 +162,6 @@ def with_priority(pod: Pod, view: View) -> Pod:
         spec = msgspec.structs.replace(spec, preemption_policy=policy or PREEMPTION_POLICIES[0])
     if spec.priority_class_name is None and priority_class is not None:
         spec = msgspec.structs.replace(spec, priority_class_name=priority_class.metadata.name)
-    if qos_class(pod) != "BestEffort" and TOLERATES_MEMORY_PRESSURE not in spec.tolerations:
-        spec = msgspec.structs.replace(spec, tolerations=(*spec.tolerations, TOLERATES_MEMORY_PRESSURE))
     return msgspec.structs.replace(pod, spec=spec) if spec != pod.spec else pod
 
 

@@ -112,7 +112,9 @@ class IngressLoadBalancerStatus(ApiStruct, frozen=True, kw_only=True):
 class IngressStatus(ApiStruct, frozen=True, kw_only=True):
     """IngressStatus describes the observed state of an Ingress."""
 
-    load_balancer: Annotated[IngressLoadBalancerStatus | None, about("Where it can be reached.")] = None
+    load_balancer: Annotated[IngressLoadBalancerStatus, about("Where it can be reached.")] = empty(
+        IngressLoadBalancerStatus
+    )
 
 
 class Ingress(Object, frozen=True, kw_only=True):

@@ -124,7 +124,7 @@ class ServiceStatus(ApiStruct, frozen=True, kw_only=True):
     """ServiceStatus describes the observed state of a Service."""
 
     conditions: Annotated[tuple[Condition, ...], about("Aspects of the state, one per type.", merge_key="type")] = ()
-    load_balancer: Annotated[LoadBalancerStatus | None, about("State of the load balancer.")] = None
+    load_balancer: Annotated[LoadBalancerStatus, about("State of the load balancer.")] = empty(LoadBalancerStatus)
 
 
 class Service(Object, frozen=True, kw_only=True):
@@ -213,7 +213,7 @@ class Endpoint(ApiStruct, frozen=True, kw_only=True):
     addresses: Annotated[
         tuple[str, ...], about("Addresses of the endpoint; the first one counts.", list_type="set")
     ] = always(())
-    conditions: Annotated[EndpointConditions | None, about("State of the endpoint.")] = None
+    conditions: Annotated[EndpointConditions, about("State of the endpoint.")] = empty(EndpointConditions)
     deprecated_topology: Annotated[dict[str, str], about("Not used any more.")] = {}
     hints: Annotated[EndpointHints | None, about("Who should use it.")] = None
     hostname: Annotated[str | None, about("Host name.", zero_matters=True)] = None
@@ -224,7 +224,7 @@ class Endpoint(ApiStruct, frozen=True, kw_only=True):
     @property
     def is_ready(self) -> bool:
         """Tell whether the endpoint takes traffic. One without the condition counts as ready."""
-        return self.conditions is None or self.conditions.ready is not False
+        return self.conditions.ready is not False
 
 
 class SliceEndpointPort(ApiStruct, frozen=True, kw_only=True):

@@ -7,12 +7,12 @@ from typing import TypeVar
 from orchestr8.api import quantity
 from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.fields import change, fill
-from orchestr8.api.pods.placement import TOLERATES_MEMORY_PRESSURE
 from orchestr8.api.pods.pod import (
     Container,
-    ContainerPort,
+    DownwardAPIVolumeFile,
     EmptyDirVolumeSource,
     EnvVar,
+    EnvVarSource,
     Lifecycle,
     LifecycleHandler,
     Pod,
@@ -27,8 +27,13 @@ from orchestr8.api.pods.pod import (
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS, VOLUME_FILE_MODE, has_token_volume, with_token_volume
 from orchestr8.api.storage.volume_rules import default_claim_spec
+from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT, NOT_READY_TAINT, UNREACHABLE_TAINT
 
 C = TypeVar("C", bound=Container)
+Selecting = TypeVar("Selecting", EnvVarSource, DownwardAPIVolumeFile)
+
+# Taints whose tolerations the server adds, or added in an earlier version.
+_GIVEN_TOLERATIONS = (NOT_READY_TAINT, UNREACHABLE_TAINT, MEMORY_PRESSURE_TAINT)
 
 
 def default_pod(pod: Pod) -> Pod:
@@ -39,7 +44,7 @@ def default_pod(pod: Pod) -> Pod:
 @cached_by_content
 def _default_whole_spec(spec: PodSpec) -> tuple[PodSpec, str]:
     """Return the spec with every default, and its quality-of-service class."""
-    spec = default_pod_spec(spec)
+    spec = with_pod_only_defaults(default_pod_spec(spec))
     spec = change(
         spec,
         containers=tuple(_request_what_is_limited(container) for container in spec.containers),
@@ -60,8 +65,9 @@ def carry_over_pod(old: Pod, new: Pod) -> Pod:
         service_account_name=before.service_account_name,
         service_account=before.service_account,
     )
-    if TOLERATES_MEMORY_PRESSURE in before.tolerations and TOLERATES_MEMORY_PRESSURE not in spec.tolerations:
-        spec = change(spec, tolerations=(*spec.tolerations, TOLERATES_MEMORY_PRESSURE))
+    named = {each.key for each in spec.tolerations}
+    if given := [each for each in before.tolerations if each.key in _GIVEN_TOLERATIONS and each.key not in named]:
+        spec = change(spec, tolerations=(*spec.tolerations, *given))
     return change(new, spec=with_token_volume(spec) if has_token_volume(before) else spec)
 
 
@@ -77,19 +83,29 @@ def default_pod_spec(spec: PodSpec) -> PodSpec:
         scheduler_name="default-scheduler",
         security_context=PodSecurityContext(),
         termination_grace_period_seconds=30,
-        enable_service_links=True,
         service_account_name=spec.service_account,
     )
     if spec.service_account is not None:  # the older name says the same, whatever it said before
         spec = change(spec, service_account=spec.service_account_name)
     spec = fill(spec, service_account=spec.service_account_name)
-    on_host = bool(spec.host_network)
     return change(
         spec,
-        containers=tuple(_container(container, on_host) for container in spec.containers),
-        init_containers=tuple(_container(container, on_host) for container in spec.init_containers),
-        ephemeral_containers=tuple(_container(container, on_host) for container in spec.ephemeral_containers),
+        containers=tuple(map(_container, spec.containers)),
+        init_containers=tuple(map(_container, spec.init_containers)),
+        ephemeral_containers=tuple(map(_container, spec.ephemeral_containers)),
         volumes=tuple(_volume(volume) for volume in spec.volumes),
+    )
+
+
+def with_pod_only_defaults(spec: PodSpec) -> PodSpec:
+    """Return ``spec`` with service links, and on the host's network with host ports. Templates get neither."""
+    spec = fill(spec, enable_service_links=True)
+    if not spec.host_network:
+        return spec
+    return change(
+        spec,
+        containers=tuple(map(_with_host_ports, spec.containers)),
+        init_containers=tuple(map(_with_host_ports, spec.init_containers)),
     )
 
 
@@ -101,7 +117,7 @@ def pull_policy(image: str) -> str:
     return "Always" if not colon or tag == "latest" else "IfNotPresent"
 
 
-def _container(container: C, on_host: bool) -> C:
+def _container(container: C) -> C:
     container = fill(
         container,
         image_pull_policy=pull_policy(container.image or ""),
@@ -111,7 +127,7 @@ def _container(container: C, on_host: bool) -> C:
     )
     return change(
         container,
-        ports=tuple(_port(port, on_host) for port in container.ports),
+        ports=tuple(fill(port, protocol="TCP") for port in container.ports),
         env=tuple(_env(variable) for variable in container.env),
         liveness_probe=_probe(container.liveness_probe),
         readiness_probe=_probe(container.readiness_probe),
@@ -120,16 +136,20 @@ def _container(container: C, on_host: bool) -> C:
     )
 
 
-def _port(port: ContainerPort, on_host: bool) -> ContainerPort:
-    port = fill(port, protocol="TCP")
-    return fill(port, host_port=port.container_port) if on_host else port
+def _with_host_ports(container: Container) -> Container:
+    return change(container, ports=tuple(fill(port, host_port=port.container_port) for port in container.ports))
 
 
 def _env(variable: EnvVar) -> EnvVar:
-    source = variable.value_from
-    if source is None or source.field_ref is None:
-        return variable
-    return change(variable, value_from=change(source, field_ref=fill(source.field_ref, api_version="v1")))
+    return variable if variable.value_from is None else change(variable, value_from=_selectors(variable.value_from))
+
+
+def _selectors(source: Selecting) -> Selecting:
+    if source.field_ref is not None:
+        source = change(source, field_ref=fill(source.field_ref, api_version="v1"))
+    if source.resource_field_ref is not None:  # 0 counts as 1
+        source = change(source, resource_field_ref=fill(source.resource_field_ref, divisor="0"))
+    return source
 
 
 def _probe(probe: Probe | None) -> Probe | None:
@@ -163,7 +183,8 @@ def _volume(volume: Volume) -> Volume:
     if volume.config_map is not None:
         volume = change(volume, config_map=fill(volume.config_map, default_mode=VOLUME_FILE_MODE))
     if volume.downward_api is not None:
-        volume = change(volume, downward_api=fill(volume.downward_api, default_mode=VOLUME_FILE_MODE))
+        files = change(volume.downward_api, items=tuple(map(_selectors, volume.downward_api.items)))
+        volume = change(volume, downward_api=fill(files, default_mode=VOLUME_FILE_MODE))
     if volume.projected is not None:
         projected = fill(volume.projected, default_mode=VOLUME_FILE_MODE)
         volume = change(volume, projected=change(projected, sources=tuple(map(_projection, projected.sources))))
@@ -211,6 +232,8 @@ def _sum(name: str, amounts: list[str]) -> str:
 
 
 def _projection(source: VolumeProjection) -> VolumeProjection:
+    if (files := source.downward_api) is not None:
+        source = change(source, downward_api=change(files, items=tuple(map(_selectors, files.items))))
     token = source.service_account_token
     return (
         source if token is None else change(source, service_account_token=fill(token, expiration_seconds=TOKEN_SECONDS))

@@ -199,7 +199,8 @@ def check_pod_update(errors: FieldErrors, old: Pod, new: Pod) -> None:
         errors.forbidden("spec.tolerations", "existing toleration can not be modified except its tolerationSeconds")
     if not set(new.spec.scheduling_gates) <= set(old.spec.scheduling_gates):
         errors.forbidden("spec.schedulingGates", "only deletion is allowed")
-    if _with_mutable_parts_of(old.spec, new.spec) != old.spec:
+    fixed = _with_mutable_parts_of(old.spec, new.spec)
+    if fixed != old.spec and fixed != default_pod(old).spec:  # an earlier version has stored fewer defaults
         errors.forbidden("spec", f"pod updates may not change fields other than {_MUTABLE}")
 
 

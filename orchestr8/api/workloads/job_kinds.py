@@ -40,6 +40,7 @@ def default_job(job: Job) -> Job:
         backoff_limit=6 if spec.backoff_limit_per_index is None else _NO_LIMIT,
         completion_mode="NonIndexed",
         suspend=False,
+        manual_selector=False,
         pod_replacement_policy="TerminatingOrFailed" if spec.pod_failure_policy is None else "Failed",
     )
     spec = change(spec, pod_failure_policy=_policy(spec.pod_failure_policy))

@@ -17,8 +17,8 @@ class ReplicaSetCondition(ApiStruct, frozen=True, kw_only=True):
     last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
     message: Annotated[str | None, about("Explanation for people.")] = None
     reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
-    status: Annotated[str | None, about("True, False or Unknown.")] = None
-    type: Annotated[str | None, about("Type of the condition.")] = None
+    status: Annotated[str, about("True, False or Unknown.")] = always("")
+    type: Annotated[str, about("Type of the condition.")] = always("")
 
 
 class ReplicaSetSpec(ApiStruct, frozen=True, kw_only=True):
@@ -86,8 +86,8 @@ class DeploymentCondition(ApiStruct, frozen=True, kw_only=True):
     last_update_time: Annotated[Time | None, about("When it was checked last.")] = None
     message: Annotated[str | None, about("Explanation for people.")] = None
     reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
-    status: Annotated[str | None, about("True, False or Unknown.")] = None
-    type: Annotated[str | None, about("Type of the condition.")] = None
+    status: Annotated[str, about("True, False or Unknown.")] = always("")
+    type: Annotated[str, about("Type of the condition.")] = always("")
 
 
 class DeploymentSpec(ApiStruct, frozen=True, kw_only=True):

@@ -80,7 +80,7 @@ class StatefulSetSpec(ApiStruct, frozen=True, kw_only=True):
         Int32 | None, about("How many old templates are kept for going back; 10 unless set.", zero_matters=True)
     ] = None
     selector: Annotated[LabelSelector | None, about("Which pods belong to it.")] = None
-    service_name: Annotated[str | None, about("Headless Service that gives the pods their names.")] = None
+    service_name: Annotated[str, about("Headless Service that gives the pods their names.")] = always("")
     template: Annotated[PodTemplateSpec, about("The pods to make.")] = empty(PodTemplateSpec)
     update_strategy: Annotated[
         StatefulSetUpdateStrategy | None, about("How pods are replaced when the template changes.")
@@ -93,9 +93,7 @@ class StatefulSetSpec(ApiStruct, frozen=True, kw_only=True):
 class StatefulSetStatus(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetStatus describes the observed state of a StatefulSet."""
 
-    available_replicas: Annotated[
-        Int32 | None, about("Pods that have been ready for minReadySeconds.", zero_matters=True)
-    ] = None
+    available_replicas: Annotated[Int32, about("Pods that have been ready for minReadySeconds.")] = always(0)
     collision_count: Annotated[
         Int32 | None, about("How often a name for a revision was taken already.", zero_matters=True)
     ] = None
@@ -158,11 +156,18 @@ def default_stateful_set(stateful_set: StatefulSet) -> StatefulSet:
         update_strategy=strategy,
         persistent_volume_claim_retention_policy=retention,
         template=default_template(spec.template),
-        volume_claim_templates=tuple(
-            change(each, spec=default_claim_spec(each.spec)) for each in spec.volume_claim_templates
-        ),
+        volume_claim_templates=default_claim_templates(spec),
     )
     return change(stateful_set, spec=spec)
+
+
+def default_claim_templates(spec: StatefulSetSpec) -> tuple[PersistentVolumeClaim, ...]:
+    return tuple(
+        PersistentVolumeClaim(
+            metadata=each.metadata, spec=default_claim_spec(each.spec), status=fill(each.status, phase="Pending")
+        )
+        for each in spec.volume_claim_templates
+    )
 
 
 _CHANGEABLE = (

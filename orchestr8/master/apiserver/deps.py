@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from orchestr8.clock import Clock
+from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.apiserver.messages import Identity, Request, Response, StreamResponse
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit_log import AuditEntry
@@ -111,6 +112,7 @@ class ApiDeps:
     - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
     - ``status_fn`` and ``why_fn(namespace, pod)`` return values for JSON; ``why_fn`` raises NotFound.
     - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
+    - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns the reason why this master may not serve, or "".
     - ``staleness_fn`` tells how old this master's state may be.
     - ``store_metrics_fn`` returns Prometheus text about the store; ``usage_fn`` returns what each node uses.
@@ -129,6 +131,7 @@ class ApiDeps:
     why_fn: Callable[[str, str], Any]
     service_cidr: str = "10.96.0.0/16"
     node_port_range: str = "30000-32767"
+    eviction_seconds: int = EVICTION_SECONDS
     ready_fn: Callable[[], str] = field(default=lambda: "")
     is_master: Callable[[str], bool] = field(default=lambda name: True)
     staleness_fn: Callable[[], Staleness] = field(default=lambda: Staleness("", 0.0))

@@ -2,7 +2,7 @@
 
 A node that is silent for limits.NODE_LEASE_SECONDS: its Ready becomes Unknown and its pods not ready, so Services leave
 them. A node that is silent or tainted NoExecute for longer than a pod tolerates: the pod is deleted, at once and
-without the node if the node is silent, so that its owner replaces it. How long a pod waits that says nothing about it
+without the node if the node is silent, so that its owner replaces it. How long a pod waits whose author said nothing
 follows from what is known of the host: failure_detector.py. A node that answers and reports not ready (its Podman
 hangs) goes on running its pods: they get far more time.
 
@@ -25,6 +25,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus, Taint
 from orchestr8.api.meta import controller_of
+from orchestr8.api.pods.default_tolerations import waits_by_default
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.api.pods.status import PodCondition
 from orchestr8.api.status import find_condition, has_condition, replace_condition
@@ -230,6 +231,8 @@ def _seconds_left(node: Node, pod: Pod, silent: bool, now: Moment, detector: Fai
         if tolerated is None:
             continue
         if taint.key == UNREACHABLE_TAINT:
+            if waits_by_default(pod.spec, detector.eviction_seconds):  # its seconds are those for a dead host
+                tolerated = max(tolerated, patience[UNREACHABLE_TAINT])
             passed = detector.silent_seconds(node.metadata.name, now) - limits.NODE_LEASE_SECONDS
         else:
             passed = (now.wall - (taint.time_added or now.wall)).total_seconds()

@@ -60,7 +60,7 @@ def new_pod(stateful_set: StatefulSet, number: int, template: PodTemplateSpec, r
         finalizers=template.metadata.finalizers,
         owner_references=(owner_reference(stateful_set),),
     )
-    spec = msgspec.structs.replace(template.spec, hostname=name, subdomain=stateful_set.spec.service_name)
+    spec = msgspec.structs.replace(template.spec, hostname=name, subdomain=stateful_set.spec.service_name or None)
     return apply_defaults(Pod(metadata=metadata, spec=spec))
 
 

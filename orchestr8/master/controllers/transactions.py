@@ -48,17 +48,24 @@ class _Step(msgspec.Struct, frozen=True):
     write: Put | Delete
 
 
-def transactions(view: View, subject: Key, plan: Plan, now: datetime, names: NameGenerator) -> list[Txn]:
+def transactions(
+    view: View,
+    subject: Key,
+    plan: Plan,
+    now: datetime,
+    names: NameGenerator,
+    eviction_seconds: int = limits.EVICTION_SECONDS,
+) -> list[Txn]:
     """Return the transactions in the order in which to propose them.
 
-    ``subject``: the key that the plan was made for.
+    ``subject``: the key that the plan was made for. ``eviction_seconds``: the cluster's setting, for new pods.
     """
     guard = view.stored(*subject)
     first: tuple[Compare, ...] = (Compare(subject, guard.revision),) if guard is not None else ()
     first += tuple(unchanged(write.obj) for write in plan.writes if isinstance(write, UpdateQuota))
     max_cost = (limits.TXN_WRITES, limits.TXN_BYTES, GUARDED_WRITES)
     txns: list[Txn] = []
-    for part in batches(_steps(view, plan.writes, now, names), _cost, max_cost):
+    for part in batches(_steps(view, plan.writes, now, names, eviction_seconds), _cost, max_cost):
         compares = {compare.key: compare for compare in first}
         for step in part:
             compares.update({compare.key: compare for compare in step.compares})
@@ -72,10 +79,12 @@ def _cost(step: _Step) -> tuple[int, int, int]:
     return 1, data_bytes + _OVERHEAD_BYTES, int(any(compare.revision > 0 for compare in step.compares))
 
 
-def _steps(view: View, writes: Iterable[Write], now: datetime, names: NameGenerator) -> Iterator[_Step]:
+def _steps(
+    view: View, writes: Iterable[Write], now: datetime, names: NameGenerator, eviction_seconds: int
+) -> Iterator[_Step]:
     for write in writes:
         if isinstance(write, Create):
-            step = _create(view, write.obj, now, names)
+            step = _create(view, write.obj, now, names, eviction_seconds)
         elif isinstance(write, Remove):
             step = _remove(write, now)
         elif isinstance(write, UpdateQuota):
@@ -86,7 +95,7 @@ def _steps(view: View, writes: Iterable[Write], now: datetime, names: NameGenera
             yield step
 
 
-def _create(view: View, obj: Object, now: datetime, names: NameGenerator) -> _Step | None:
+def _create(view: View, obj: Object, now: datetime, names: NameGenerator, eviction_seconds: int) -> _Step | None:
     compares: tuple[Compare, ...] = ()
     if obj.metadata.namespace:
         namespace = view.get(Namespace, "", obj.metadata.namespace)
@@ -94,7 +103,7 @@ def _create(view: View, obj: Object, now: datetime, names: NameGenerator) -> _St
             return None
         compares = (Compare(key_of(namespace), PRESENT),)
     if isinstance(obj, Pod):
-        obj = pod_admission.apply_admission(obj, view)
+        obj = pod_admission.apply_admission(obj, view, eviction_seconds)
     created = with_metadata(
         obj,
         uid=names.uid(),

@@ -31,13 +31,12 @@ POD_SPEC = {
     "dnsPolicy": "ClusterFirst",
     "schedulerName": "default-scheduler",
     "securityContext": {},
-    "enableServiceLinks": True,
 }
 
 
 def test_a_pod_gets_its_defaults() -> None:
     pod = defaulted("Pod", {"spec": {"containers": [{"name": "c", "image": "i:1"}]}})
-    assert pod["spec"] == POD_SPEC
+    assert pod["spec"] == {**POD_SPEC, "enableServiceLinks": True}
     assert pod["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
 
 

@@ -30,6 +30,7 @@ from orchestr8.api.pods.resize import resized
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
 from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Cause, Forbidden
 from orchestr8.master import pod_admission
@@ -84,7 +85,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
         obj = with_status(obj, None if isinstance(obj, CustomObject) else type(obj.status)())
     obj = apply_defaults(_fill_from_cluster(with_requester(obj, context.identity), view))
     if isinstance(obj, Pod):
-        obj = pod_admission.apply_admission(obj, view)
+        obj = pod_admission.apply_admission(obj, view, context.eviction_seconds)
     return obj
 
 
@@ -125,7 +126,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
         return apply_defaults(msgspec.structs.replace(old, spec=spec))
     if target.subresource == "resize":
         return apply_defaults(resized(old, new))
-    return apply_defaults(carry_over(old, keep_server_fields(target, old, new)))
+    return keep_stored_templates(old, apply_defaults(carry_over(old, keep_server_fields(target, old, new))))
 
 
 async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, context: AdmissionContext) -> Admitted:

@@ -25,6 +25,7 @@ class AdmissionContext(msgspec.Struct, frozen=True):
     ranges: ServiceRanges
     identity: Identity
     master_addresses_fn: Callable[[], frozenset[str]]
+    eviction_seconds: int
 
     def current_ranges(self, view: View) -> ServiceRanges:
         """Return the address ranges, with the IPv6 range of the current cluster settings."""

@@ -44,7 +44,9 @@ async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
     name = f"system:serviceaccount:kube-system:{controller}"
     identity = Identity(name, ("system:serviceaccounts", "system:serviceaccounts:kube-system", AUTHENTICATED))
     ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range)
-    context = AdmissionContext(deps.clock.now(), deps.names, ranges, identity, deps.masters.host_names)
+    context = AdmissionContext(
+        deps.clock.now(), deps.names, ranges, identity, deps.masters.host_names, deps.eviction_seconds
+    )
     writes: list[Put | Delete] = list(txn.writes)
     refusals: list[Orchestr8Error] = []
     limiter = trio.CapacityLimiter(_CONCURRENT_PODS)

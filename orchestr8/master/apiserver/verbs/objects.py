@@ -292,10 +292,11 @@ class ObjectHandler:
 
     def admission(self, target: ResourceTarget, identity: Identity, *, dry_run: bool) -> AdmissionChain:
         """Return the admission chain for one request."""
+        deps = self._deps
         context = AdmissionContext(
-            self._deps.clock.now(), self._deps.names, self._ranges, identity, self._deps.masters.host_names
+            deps.clock.now(), deps.names, self._ranges, identity, deps.masters.host_names, deps.eviction_seconds
         )
-        return AdmissionChain(self._deps, target, context, dry_run)
+        return AdmissionChain(deps, target, context, dry_run)
 
 
 def _propose_in_thread(

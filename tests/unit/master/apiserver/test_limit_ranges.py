@@ -31,7 +31,6 @@ async def test_a_pod_that_asks_for_nothing_gets_the_defaults_and_their_class(api
     assert main == {"limits": {"cpu": "500m", "memory": "1Gi"}, "requests": {"cpu": "100m", "memory": "1Gi"}}
     assert (own["limits"]["cpu"], own["requests"]["cpu"]) == ("2", "2")
     assert made["status"]["qosClass"] == "Burstable"
-    assert any(each["key"] == "node.kubernetes.io/memory-pressure" for each in made["spec"]["tolerations"])
 
 
 @pytest.mark.parametrize(

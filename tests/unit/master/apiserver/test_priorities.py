@@ -1,4 +1,4 @@
-"""Test what a new pod is given: its priority by its PriorityClass, and tolerations for memory pressure."""
+"""Test what a new pod is given: its priority by its PriorityClass."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import PODS, pod
 
 CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
-TOLERATION = {"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}
 
 
 def priority_class(name: str, value: int, **fields: Any) -> dict[str, Any]:
@@ -69,13 +68,6 @@ async def test_the_value_of_a_class_cannot_be_changed(api: Api) -> None:
     await api.call("POST", CLASSES, priority_class("high", 1000))
     answer = await api.call("PUT", f"{CLASSES}/high", priority_class("high", 2000))
     assert answer.status == 422 and answer.value["details"]["causes"][0]["field"] == "value"
-
-
-async def test_only_best_effort_pods_are_kept_off_by_memory_pressure(api: Api) -> None:
-    assert TOLERATION not in (await made(api)).get("tolerations", [])
-    resources = {"requests": {"cpu": "10m"}}
-    asked = pod("q", containers=[{"name": "main", "image": "registry/main:1", "resources": resources}])
-    assert TOLERATION in (await api.call("POST", PODS, asked)).value["spec"]["tolerations"]
 
 
 async def test_a_replacement_that_says_nothing_of_what_was_given_keeps_it(api: Api) -> None:

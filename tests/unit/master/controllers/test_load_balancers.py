@@ -122,7 +122,7 @@ def test_a_hosts_own_address_is_given_to_nobody_although_a_pool_has_it() -> None
 def test_another_implementations_class_is_left_alone() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.201"))
     service = world.serve(load_balancer_class="example.org/theirs")
-    assert (service.status.load_balancer, service.status.conditions) == (None, ())
+    assert (service.status.load_balancer.ingress, service.status.conditions) == ((), ())
 
 
 def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None:

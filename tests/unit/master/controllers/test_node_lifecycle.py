@@ -8,7 +8,8 @@ import pytest
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.meta import OwnerReference, with_metadata
-from orchestr8.api.pods.pod import Pod, Toleration
+from orchestr8.api.pods.default_tolerations import with_default_tolerations
+from orchestr8.api.pods.pod import Pod, PodSpec, Toleration
 from orchestr8.api.status import find_condition
 from orchestr8.api.well_known import NOT_READY_TAINT, OUT_OF_SERVICE_TAINT, UNREACHABLE_TAINT
 from orchestr8.master.controllers import node_lifecycle
@@ -182,6 +183,27 @@ def test_a_silent_node_whose_host_still_answers_keeps_its_pods_for_a_minute():
     assert cluster.ready("n1") == "Unknown" and not cluster.get(Pod, "a").is_ready
     assert "its host answers" in find_condition(cluster.get(Node, "n1", ""), "Ready").message
     cluster.pass_time(limits.ANSWERING_EVICTION_SECONDS - 1)
+    assert cluster.get(Pod, "a") is not None
+    cluster.pass_time(1)
+    assert cluster.get(Pod, "a") is None
+
+
+@pytest.mark.parametrize(
+    ("own", "given_seconds", "answers", "seconds"),
+    [
+        ((), EVICTION, False, EVICTION),
+        ((), EVICTION, True, limits.ANSWERING_EVICTION_SECONDS),
+        ((), 20, False, 20),  # the setting was another when the pod was made
+        ((), 20, True, limits.ANSWERING_EVICTION_SECONDS),
+        ((Toleration(key=NOT_READY_TAINT, operator="Exists"),), EVICTION, True, limits.ANSWERING_EVICTION_SECONDS),
+        ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", effect="NoExecute", toleration_seconds=6),), 3, True, 6),
+    ],
+)
+def test_default_tolerations_do_not_shorten_the_wait_for_a_host_that_answers(own, given_seconds, answers, seconds):
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.run_pod("a", "n1", *with_default_tolerations(PodSpec(tolerations=own), given_seconds).tolerations)
+    cluster.dead, cluster.answering = {"n1"}, {"n1"} if answers else set()
+    cluster.pass_time(LEASE + seconds - 1)
     assert cluster.get(Pod, "a") is not None
     cluster.pass_time(1)
     assert cluster.get(Pod, "a") is None

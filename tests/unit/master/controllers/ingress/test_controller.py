@@ -117,4 +117,4 @@ def test_switched_off_again_everything_goes_but_the_ingresses() -> None:
     made = plan(*there, A, running("w1"), running("w2"), *NODES)
     assert sorted(removed(made)) == ["ingress-w1", "ingress-w2", "orchestr8-ingress"]
     (status,) = [write.obj for write in made.writes if isinstance(write, UpdateStatus)]
-    assert msgspec.to_builtins(status.status) == {}
+    assert msgspec.to_builtins(status.status) == {"loadBalancer": {}}

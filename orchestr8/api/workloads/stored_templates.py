@@ -1,0 +1,39 @@
+"""Keep a workload's templates as they are stored when an update differs from them only in defaults.
+
+Versions differ in the defaults that they write into a template, and any change of a template replaces the pods. So
+without this, the first update after an upgrade would roll out a workload that nobody has changed.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from orchestr8.api.fields import change
+from orchestr8.api.pods.defaults import default_template, with_pod_only_defaults
+from orchestr8.api.pods.pod import PodTemplateSpec
+from orchestr8.api.workloads.jobs import CronJob
+from orchestr8.api.workloads.replication_controller import PodTemplate
+from orchestr8.api.workloads.stateful import StatefulSet, default_claim_templates
+
+
+def keep_stored_templates(old: Any, new: Any) -> Any:
+    """Return ``new``, which has its defaults, with those templates of ``old`` that say the same."""
+    if isinstance(new, PodTemplate):
+        return _keep_template(old, new)
+    if isinstance(new, CronJob):
+        job = _keep_template(old.spec.job_template.spec, new.spec.job_template.spec)
+        return change(new, spec=change(new.spec, job_template=change(new.spec.job_template, spec=job)))
+    if not isinstance(getattr(getattr(new, "spec", None), "template", None), PodTemplateSpec):
+        return new
+    spec = _keep_template(old.spec, new.spec)
+    if isinstance(new, StatefulSet) and spec.volume_claim_templates == default_claim_templates(old.spec):
+        spec = change(spec, volume_claim_templates=old.spec.volume_claim_templates)
+    return change(new, spec=spec)
+
+
+def _keep_template(old: Any, new: Any) -> Any:
+    if new.template == old.template:
+        return new
+    # Earlier versions gave templates the defaults that only pods get.
+    as_earlier = change(new.template, spec=with_pod_only_defaults(new.template.spec))
+    return change(new, template=old.template) if default_template(old.template) == as_earlier else new
