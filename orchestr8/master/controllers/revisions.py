@@ -43,6 +43,7 @@ _NOT_COPIED = frozenset(
 _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _HASH_CHARS = 10
 _REVISION_HISTORY_CHARS = 2_000
+_REVISION_MAX = 2**63 - 1  # kubectl reads it as an int64
 # On a pod of a StatefulSet its revision's name, on one of a DaemonSet and on the revision itself the name's last part.
 REVISION_LABEL = "controller-revision-hash"
 _HISTORY_LIMIT = 10
@@ -76,12 +77,13 @@ def template_hash(deployment: Deployment) -> str:
 def revision_number(replica_set: ReplicaSet) -> int:
     """Return the revision number, or 0 when it has none."""
     text = replica_set.metadata.annotations.get(DEPLOYMENT_REVISION, "")
-    return int(text) if text.isdecimal() and len(text) <= 18 else 0
+    number = int(text) if text.isdecimal() and len(text) <= len(str(_REVISION_MAX)) else 0
+    return number if number <= _REVISION_MAX else 0
 
 
 def next_revision_number(old: Sequence[ReplicaSet]) -> int:
     """Return the number of the current revision: one more than that of any other."""
-    return max(map(revision_number, old), default=0) + 1
+    return min(max(map(revision_number, old), default=0) + 1, _REVISION_MAX)
 
 
 def new_replica_set(deployment: Deployment, number: int, replicas: int, max_replicas: int) -> ReplicaSet:
