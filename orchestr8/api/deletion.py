@@ -128,8 +128,9 @@ def _grace_seconds(obj: Object, options: DeleteOptions) -> int:
     if requested is not None:
         return requested
     configured = obj.spec.termination_grace_period_seconds
-    # 0 would mean "without asking the node", which only the caller of DELETE may decide.
-    return DEFAULT_GRACE_SECONDS if configured is None else max(configured, 1)
+    if configured is None:
+        return DEFAULT_GRACE_SECONDS
+    return configured if configured >= 0 else 1
 
 
 def _shortened(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:

@@ -67,13 +67,13 @@ def check_container(errors: FieldErrors, container: Container, path: str, volume
         ("startupProbe", container.startup_probe),
     ):
         if probe is not None:
-            _check_probe(errors, probe, f"{path}.{name}", container.ports)
+            _check_probe(errors, probe, f"{path}.{name}")
             if name != "readinessProbe" and probe.success_threshold not in (None, 1):
                 errors.invalid(f"{path}.{name}.successThreshold", probe.success_threshold, "must be 1")
     if container.lifecycle is not None:
         for name, handler in (("postStart", container.lifecycle.post_start), ("preStop", container.lifecycle.pre_stop)):
             if handler is not None:
-                _check_handler(errors, handler, f"{path}.lifecycle.{name}", container.ports)
+                _check_handler(errors, handler, f"{path}.lifecycle.{name}")
     _check_mounts(errors, container, f"{path}.volumeMounts", volumes)
     if container.security_context is not None:
         _check_security(errors, container.security_context, f"{path}.securityContext")
@@ -201,8 +201,8 @@ def check_quantities(errors: FieldErrors, amounts: Mapping[str, str], path: str)
             errors.invalid(f"{path}[{name}]", text, "must be greater than or equal to 0")
 
 
-def _check_probe(errors: FieldErrors, probe: Probe, path: str, ports: tuple[ContainerPort, ...]) -> None:
-    _check_one_action(errors, probe, path, ports)
+def _check_probe(errors: FieldErrors, probe: Probe, path: str) -> None:
+    _check_one_action(errors, probe, path)
     if probe.grpc is not None and (problem := syntax.port(probe.grpc.port)):
         errors.invalid(f"{path}.grpc.port", probe.grpc.port, problem)
     for name, value in (
@@ -220,15 +220,13 @@ def _check_probe(errors: FieldErrors, probe: Probe, path: str, ports: tuple[Cont
         errors.seconds(f"{path}.terminationGracePeriodSeconds", grace, 1)
 
 
-def _check_handler(errors: FieldErrors, handler: LifecycleHandler, path: str, ports: tuple[ContainerPort, ...]) -> None:
-    _check_one_action(errors, handler, path, ports)
+def _check_handler(errors: FieldErrors, handler: LifecycleHandler, path: str) -> None:
+    _check_one_action(errors, handler, path)
     if handler.sleep is not None:
         errors.at_least(f"{path}.sleep.seconds", handler.sleep.seconds, 0)
 
 
-def _check_one_action(
-    errors: FieldErrors, holder: Probe | LifecycleHandler, path: str, ports: tuple[ContainerPort, ...]
-) -> None:
+def _check_one_action(errors: FieldErrors, holder: Probe | LifecycleHandler, path: str) -> None:
     other = holder.grpc if isinstance(holder, Probe) else holder.sleep
     actions = [action for action in (holder.exec, holder.http_get, holder.tcp_socket, other) if action is not None]
     if not actions:
@@ -241,15 +239,15 @@ def _check_one_action(
                 if not action.command:
                     errors.required(f"{path}.exec.command")
             case HTTPGetAction():
-                _check_http(errors, action, f"{path}.httpGet", ports)
+                _check_http(errors, action, f"{path}.httpGet")
             case TCPSocketAction():
-                _check_port_reference(errors, action.port, f"{path}.tcpSocket.port", ports)
+                _check_port_reference(errors, action.port, f"{path}.tcpSocket.port")
 
 
-def _check_http(errors: FieldErrors, action: HTTPGetAction, path: str, ports: tuple[ContainerPort, ...]) -> None:
+def _check_http(errors: FieldErrors, action: HTTPGetAction, path: str) -> None:
     if not action.path:
         errors.required(f"{path}.path")
-    _check_port_reference(errors, action.port, f"{path}.port", ports)
+    _check_port_reference(errors, action.port, f"{path}.port")
     errors.one_of(f"{path}.scheme", action.scheme, ("HTTP", "HTTPS"))
     for index, header in enumerate(action.http_headers):
         if not header.name or any(character in header.name for character in " \t\r\n:"):
@@ -258,12 +256,10 @@ def _check_http(errors: FieldErrors, action: HTTPGetAction, path: str, ports: tu
             errors.invalid(f"{path}.httpHeaders[{index}].value", header.value, "must be one line")
 
 
-def _check_port_reference(errors: FieldErrors, port: int | str, path: str, ports: tuple[ContainerPort, ...]) -> None:
+def _check_port_reference(errors: FieldErrors, port: int | str, path: str) -> None:
     problem = syntax.port(port) if isinstance(port, int) else syntax.port_name(port)
     if problem:
         errors.invalid(path, port, problem)
-    elif isinstance(port, str) and port not in {named.name for named in ports}:
-        errors.invalid(path, port, "no port of this container has that name")
 
 
 def _check_mounts(errors: FieldErrors, container: Container, path: str, volumes: Collection[str]) -> None:

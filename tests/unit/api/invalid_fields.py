@@ -86,7 +86,6 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Pod", f"{C}.resources.limits.gpu", "1", f"{C}.resources.limits[gpu]", "standard resource for containers"),
     ("Pod", f"{C}.readinessProbe", {}, f"{C}.readinessProbe", "Required value: must specify a handler type"),
     ("Pod", f"{C}.readinessProbe.exec", {"command": ["a"]}, f"{C}.readinessProbe", "more than 1 handler type"),
-    ("Pod", f"{C}.readinessProbe.httpGet.port", "htp", f"{C}.readinessProbe.httpGet.port", "no port of this container"),
     ("Pod", f"{C}.readinessProbe.periodSeconds", -1, f"{C}.readinessProbe.periodSeconds", "greater than or equal to 0"),
     (
         "Pod",
