@@ -5,21 +5,26 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
+from orchestr8.api import syntax
 from orchestr8.api.columns import AGE, NAME, Cell, Column, age
-from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
-from orchestr8.api.kind import Kind
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, change, empty
+from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.meta import Object
-from orchestr8.api.status import condition_status
+from orchestr8.api.status import find_condition
 
 GROUP = "apiregistration.k8s.io"
+AVAILABLE = "Available"
+_GROUP_PRIORITY_MAX = 20_000
+_VERSION_PRIORITY_MAX = 1_000
 
 
 class APIServiceReference(ApiStruct, frozen=True, kw_only=True):
-    """A ServiceReference names a Service with another API server behind it, which is not supported here."""
+    """A ServiceReference names a Service with another API server behind it."""
 
     name: Annotated[str | None, about("Name of the Service.")] = None
     namespace: Annotated[str | None, about("Namespace of the Service.")] = None
-    port: Annotated[Int32 | None, about("Port of the Service.", zero_matters=True)] = None
+    port: Annotated[Int32 | None, about("Port of the Service; 443 unless set.", zero_matters=True)] = None
 
 
 class APIServiceSpec(ApiStruct, frozen=True, kw_only=True):
@@ -53,7 +58,7 @@ class APIServiceStatus(ApiStruct, frozen=True, kw_only=True):
 
 
 class APIService(Object, frozen=True, kw_only=True):
-    """An APIService is a group and version of the API. The cluster lists its own; others cannot be added."""
+    """An APIService is a group and version of the API, served by the cluster or by a server behind a Service."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("APIService")
@@ -63,9 +68,57 @@ class APIService(Object, frozen=True, kw_only=True):
     )
 
 
+def default_api_service(api_service: APIService) -> APIService:
+    service = api_service.spec.service
+    if service is None or service.port is not None:
+        return api_service
+    return change(api_service, spec=change(api_service.spec, service=change(service, port=443)))
+
+
+def check_api_service(errors: FieldErrors, api_service: APIService) -> None:
+    spec, name = api_service.spec, api_service.metadata.name
+    group, version = spec.group or "", spec.version or ""
+    if name != f"{version}.{group}":
+        errors.invalid("metadata.name", name, f'must be `spec.version+"."+spec.group`: "{version}.{group}"')
+    if not group and version != "v1":
+        errors.required("spec.group", "only v1 may have an empty group and it better be legacy kube")
+    if group and (problem := syntax.subdomain(group)):
+        errors.invalid("spec.group", group, problem)
+    if problem := syntax.label_1035(version):
+        errors.invalid("spec.version", version, problem)
+    for path, priority, most in (
+        ("spec.groupPriorityMinimum", spec.group_priority_minimum, _GROUP_PRIORITY_MAX),
+        ("spec.versionPriority", spec.version_priority, _VERSION_PRIORITY_MAX),
+    ):
+        if not 0 < priority <= most:
+            errors.invalid(path, priority, f"must be positive and less than {most}")
+    _check_server(errors, spec)
+
+
+def _check_server(errors: FieldErrors, spec: APIServiceSpec) -> None:
+    if spec.service is None:
+        if spec.ca_bundle:
+            errors.invalid("spec.caBundle", f"{len(spec.ca_bundle)} bytes", "local APIServices may not have a caBundle")
+        if spec.insecure_skip_tls_verify:
+            errors.invalid("spec.insecureSkipTLSVerify", True, "local APIServices may not have insecureSkipTLSVerify")
+        return
+    if not spec.service.namespace:
+        errors.required("spec.service.namespace")
+    if not spec.service.name:
+        errors.required("spec.service.name")
+    if spec.service.port is not None and (problem := syntax.port(spec.service.port)):
+        errors.invalid("spec.service.port", spec.service.port, f"port is not valid: {problem}")
+    if spec.insecure_skip_tls_verify and spec.ca_bundle:
+        errors.invalid("spec.insecureSkipTLSVerify", True, "may not be true if caBundle is present")
+
+
 def _api_service_row(api_service: APIService, now: dt.datetime) -> list[Cell]:
-    available = condition_status(api_service, "Available")
-    return [api_service.metadata.name, "Local", available, age(api_service.metadata.creation_timestamp, now)]
+    service, condition = api_service.spec.service, find_condition(api_service, AVAILABLE)
+    available = condition.status if condition is not None else "Unknown"
+    if condition is not None and condition.status != "True" and condition.reason:
+        available += f" ({condition.reason})"
+    server = f"{service.namespace}/{service.name}" if service is not None else "Local"
+    return [api_service.metadata.name, server, available, age(api_service.metadata.creation_timestamp, now)]
 
 
 KINDS: tuple[Kind, ...] = (
@@ -73,8 +126,10 @@ KINDS: tuple[Kind, ...] = (
         cls=APIService,
         categories=("api-extensions",),
         namespaced=False,
-        verbs=("create", "delete", "get", "list", "patch", "update"),  # most of them only to say why not
-        computed=True,
+        subresources=(STATUS,),
+        defaults=default_api_service,
+        name_syntax=syntax.path_segment,
+        validate=check_api_service,
         columns=(NAME, Column("Service", "Who serves it."), Column("Available", "Whether it can be used."), AGE),
         row=_api_service_row,
     ),

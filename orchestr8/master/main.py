@@ -28,6 +28,8 @@ from orchestr8.master import status, store_health
 from orchestr8.master.acme.client import WebClient, web_request
 from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
+from orchestr8.master.apiserver.aggregation.availability import check_availability
+from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
@@ -256,7 +258,11 @@ def _controllers(
         async with trio.open_nursery() as nursery:
             if context.web is not None:
                 nursery.start_soon(run_issuer, leadership, store, context.clock, context.names, context.web)
-            nursery.start_soon(run_autoscaler, leadership, store, context.clock, context.names, nodes.usage)
+            extensions = ExtensionClient(deps)
+            nursery.start_soon(check_availability, leadership, deps, extensions)
+            nursery.start_soon(
+                run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
+            )
             nursery.start_soon(own_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:

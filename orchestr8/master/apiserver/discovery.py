@@ -11,6 +11,7 @@ import platform
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
+from urllib.parse import urlencode
 
 import msgspec
 
@@ -20,6 +21,7 @@ from orchestr8.api.custom.kind import CustomKind, version_sort_key
 from orchestr8.api.kind import Kind, Subresource
 from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.aggregation.documents import RemoteVersions
 from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
@@ -36,8 +38,8 @@ _OPENAPI_V2_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _BUILT_IN = ServedKinds(())
 
 
-def discover(request: Request, served: ServedKinds = _BUILT_IN) -> Response | None:
-    """Return the response for a discovery path, or None for any other path.
+def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVersions = ()) -> Response | None:
+    """Return the response for a discovery path, or None for any other path. ``remote`` is what other servers add.
 
     Raises NotFound below /apis and /openapi.
     """
@@ -47,24 +49,24 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN) -> Response | No
         case ["version"]:
             return _json_response(_version())
         case ["api"] if aggregated:
-            return _aggregated_answer(served, aggregated, core=True)
+            return _aggregated_answer(served, (), aggregated, core=True)
         case ["apis"] if aggregated:
-            return _aggregated_answer(served, aggregated, core=False)
+            return _aggregated_answer(served, remote, aggregated, core=False)
         case ["api"]:
             return _json_response({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
         case ["apis"]:
-            groups = [_group(served, group) for group in _groups(served)]
+            groups = [_group(served, remote, group) for group in _groups(served, remote)]
             return _json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
         case ["api", version]:
             return _json_response(_resources(served, "", version))
         case ["apis", group]:
-            if group not in _groups(served):
+            if group not in _groups(served, remote):
                 raise NotFound(NO_SUCH_RESOURCE)
-            return _json_response({"kind": "APIGroup", "apiVersion": "v1", **_group(served, group)})
+            return _json_response({"kind": "APIGroup", "apiVersion": "v1", **_group(served, remote, group)})
         case ["apis", group, version]:
             return _json_response(_resources(served, group, version))
         case ["openapi", "v3"]:
-            return Response(body=_openapi_v3_index(served))
+            return Response(body=_openapi_v3_index(served, remote))
         case ["openapi", "v3", "api", version]:
             return Response(body=_openapi_v3_document(served, "", version))
         case ["openapi", "v3", "apis", group, version]:
@@ -88,9 +90,9 @@ def _aggregated_version(request: Request) -> str:
     return ""
 
 
-def _aggregated_answer(served: ServedKinds, version: str, *, core: bool) -> Response:
+def _aggregated_answer(served: ServedKinds, remote: RemoteVersions, version: str, *, core: bool) -> Response:
     content_type = f"application/json;g={_AGGREGATED};v={version};as={_AGGREGATED_KIND}"
-    return Response(body=_aggregated(served, version, core), content_type=content_type)
+    return Response(body=_aggregated(served, remote, version, core), content_type=content_type)
 
 
 def _json_response(value: Any) -> Response:
@@ -126,8 +128,14 @@ def _custom(served: ServedKinds, group: str, version: str) -> list[CustomKind]:
 
 
 @lru_cache(_CACHED_DOCUMENTS)
-def _openapi_v3_index(served: ServedKinds) -> bytes:
-    return msgspec.json.encode(openapi.index(served.custom))
+def _openapi_v3_index(served: ServedKinds, remote: RemoteVersions) -> bytes:
+    paths = openapi.index(served.custom)["paths"]
+    for each in remote:
+        path = f"apis/{each.group}/{each.version}"
+        paths.pop(path, None)
+        if each.openapi_hash is not None:
+            paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?{urlencode({'hash': each.openapi_hash})}"}
+    return msgspec.json.encode({"paths": paths})
 
 
 @lru_cache(1)  # it has megabytes
@@ -136,20 +144,20 @@ def _swagger(served: ServedKinds) -> bytes:
 
 
 @lru_cache(_CACHED_DOCUMENTS)
-def _groups(served: ServedKinds) -> tuple[str, ...]:
+def _groups(served: ServedKinds, remote: RemoteVersions = ()) -> tuple[str, ...]:
     """List every group but the core one, including groups that only the body of a subresource belongs to."""
     groups = {kind.group for kind in served.kinds} | {sub.group for kind in served.kinds for sub in kind.subresources}
-    return tuple(sorted(groups - {""}))
+    return tuple(dict.fromkeys((*sorted(groups - {""}), *(each.group for each in remote))))
 
 
-def _versions(served: ServedKinds, group: str) -> list[str]:
+def _versions(served: ServedKinds, remote: RemoteVersions, group: str) -> list[str]:
     """List the versions of a group, the preferred one first."""
-    versions = {kind.version for kind in served.kinds if kind.group == group}
-    return sorted(versions, key=version_sort_key) or ["v1"]
+    own = sorted({kind.version for kind in served.kinds if kind.group == group}, key=version_sort_key)
+    return list(dict.fromkeys((*(each.version for each in remote if each.group == group), *own))) or ["v1"]
 
 
-def _group(served: ServedKinds, group: str) -> dict[str, Any]:
-    versions = [{"groupVersion": f"{group}/{version}", "version": version} for version in _versions(served, group)]
+def _group(served: ServedKinds, remote: RemoteVersions, group: str) -> dict[str, Any]:
+    versions = [{"groupVersion": f"{group}/{each}", "version": each} for each in _versions(served, remote, group)]
     return {"name": group, "versions": versions, "preferredVersion": versions[0]}
 
 
@@ -194,26 +202,28 @@ def _entries(kind: Kind) -> Iterable[dict[str, Any]]:
 
 
 @lru_cache(_CACHED_DOCUMENTS)
-def _aggregated(served: ServedKinds, version: str, core: bool) -> bytes:
-    groups = ("",) if core else _groups(served)
+def _aggregated(served: ServedKinds, remote: RemoteVersions, version: str, core: bool) -> bytes:
+    groups = ("",) if core else _groups(served, remote)
     return msgspec.json.encode(
         {
             "kind": _AGGREGATED_KIND,
             "apiVersion": f"{_AGGREGATED}/{version}",
             "metadata": {},
-            "items": [_aggregated_group(served, group) for group in groups],
+            "items": [_aggregated_group(served, remote, group) for group in groups],
         }
     )
 
 
-def _aggregated_group(served: ServedKinds, group: str) -> dict[str, Any]:
+def _aggregated_group(served: ServedKinds, remote: RemoteVersions, group: str) -> dict[str, Any]:
+    of_others = {each.version: each.discovery for each in remote if each.group == group}
     versions = [
-        {
+        of_others.get(version)
+        or {
             "version": version,
             "freshness": "Current",
             "resources": [_aggregated_resource(kind) for kind in _kinds_in(served, group, version)],
         }
-        for version in _versions(served, group)
+        for version in _versions(served, remote, group)
     ]
     return {"metadata": {"name": group, "creationTimestamp": None}, "versions": versions}
 

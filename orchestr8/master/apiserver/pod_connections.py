@@ -7,12 +7,13 @@ connection that every worker keeps open to the masters; port-forward uses the sa
 from __future__ import annotations
 
 import ssl
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import trio
 
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
 from orchestr8.store.view import View
 
@@ -31,6 +32,41 @@ def ready_endpoints(view: View, service: Service, port_names: Collection[str]) -
         for endpoint in each.endpoints:
             if endpoint.is_ready and endpoint.addresses and ports:
                 yield endpoint, ports[0]
+
+
+@asynccontextmanager
+async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int) -> AsyncIterator[trio.abc.Stream]:
+    """Connect to the first ready endpoint of the Service that can be reached, or to the host that it is a name for.
+
+    Only for Services that an administrator has named, since an endpoint may be any address that a master reaches.
+    Raises Unavailable, which names the Service or pod, and OSError.
+    """
+    called = f"service {namespace}/{name}"
+    failure, view = f"{called} has no ready endpoint for port {port}", deps.store.view()
+    service = view.get(Service, namespace, name)
+    if service is None:
+        raise Unavailable(f"{called} not found")
+    port_names = {each.name or "" for each in service.spec.ports if each.port == port}
+    async with AsyncExitStack() as connections:
+        if service.spec.external_name and service.spec.type == "ExternalName":
+            yield await connections.enter_async_context(await trio.open_tcp_stream(service.spec.external_name, port))
+            return
+        for endpoint, number in list(ready_endpoints(view, service, port_names)):
+            pod, node, address = endpoint.target_ref, endpoint.node_name, endpoint.addresses[0]
+            if pod is None or pod.kind != "Pod" or not node:
+                yield await connections.enter_async_context(await trio.open_tcp_stream(address, number))
+                return
+            params = {"uid": pod.uid, "port": number, "address": address}
+            try:
+                forwarded = await connections.enter_async_context(
+                    deps.sessions.open_stream(node, "pod.port_forward", params)
+                )
+            except Orchestr8Error as error:
+                failure = f"{called}: pod {pod.name} on node {node}: {error.message}"
+                continue
+            yield PodStream(forwarded)
+            return
+    raise Unavailable(failure)
 
 
 async def start_tls(plain: trio.abc.Stream, context: ssl.SSLContext, host: str | None = None) -> trio.abc.Stream:

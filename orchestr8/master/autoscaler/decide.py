@@ -11,7 +11,7 @@ behavior).
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -27,6 +27,8 @@ from orchestr8.api.workloads.autoscaling import (
 )
 from orchestr8.api.workloads.autoscaling_rules import scaling_rules
 from orchestr8.clock import to_seconds
+from orchestr8.master.autoscaler import adapters
+from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, propose_replicas
 from orchestr8.master.controllers import Moment
 from orchestr8.master.nodes.usage import NodeUsage
@@ -45,9 +47,17 @@ _READY = ("ReadyForNewScale", "recommended size matches current size")
 
 
 def decide(
-    view: View, key: Key, now: Moment, usage: Mapping[str, NodeUsage], remembered: ScalingHistory
+    view: View,
+    key: Key,
+    now: Moment,
+    usage: Mapping[str, NodeUsage],
+    remembered: ScalingHistory,
+    answers: AdapterAnswers,
 ) -> tuple[Plan, ScalingHistory]:
-    """Return the plan, and what to remember for the next look. ``usage``: by node."""
+    """Return the plan, and what to remember for the next look.
+
+    ``usage``: by node. ``answers``: to what ``adapter_queries`` named.
+    """
     autoscaler = view.get(HorizontalPodAutoscaler, key.namespace, key.name)
     if autoscaler is None or autoscaler.metadata.deletion_timestamp is not None:
         return NOTHING, remembered
@@ -57,7 +67,18 @@ def decide(
             ABLE: ("False", "FailedGetScale", f"the HPA controller was unable to get the target's scale: {target}")
         }
         return _plan(autoscaler, None, None, conditions, (), now), remembered
-    return _look(view, autoscaler, target, now, usage, remembered)
+    return _look(view, autoscaler, target, now, usage, remembered, answers)
+
+
+def adapter_queries(view: View) -> Iterator[AdapterQuery]:
+    """Yield what must be asked of adapters before the autoscalers are decided."""
+    for autoscaler in view.list(HorizontalPodAutoscaler):
+        target = _target(view, autoscaler)
+        if isinstance(target, str) or not target.spec.replicas:
+            continue
+        for metric in autoscaler.spec.metrics:
+            if isinstance(query := adapters.query(view, metric, target), AdapterQuery):
+                yield query
 
 
 def _target(view: View, autoscaler: HorizontalPodAutoscaler) -> Any:
@@ -79,6 +100,7 @@ def _look(
     now: Moment,
     usage: Mapping[str, NodeUsage],
     remembered: ScalingHistory,
+    answers: AdapterAnswers,
 ) -> tuple[Plan, ScalingHistory]:
     spec = autoscaler.spec
     current, min_replicas, max_replicas = target.spec.replicas or 0, spec.min_replicas or 1, spec.max_replicas
@@ -99,7 +121,12 @@ def _look(
     up, down = scaling_rules(spec.behavior)
     pods = view.matching(Pod, autoscaler.metadata.namespace, selectors.of_workload(target.spec.selector))
     tolerance = Tolerance.of(up, down)
-    proposals = [propose_replicas(metric, pods, usage, current, tolerance, now.wall) for metric in spec.metrics]
+    proposals = [
+        propose_replicas(metric, pods, usage, current, tolerance, now.wall)
+        if metric.resource or metric.container_resource
+        else adapters.propose_replicas(view, metric, target, pods, answers, tolerance)
+        for metric in spec.metrics
+    ]
     best = max((each for each in proposals if each.replicas is not None), key=_replicas, default=MetricProposal())
     failed = [(metric.type, each.problem) for metric, each in zip(spec.metrics, proposals, strict=True) if each.problem]
     if failed and (best.replicas is None or best.replicas < current):

@@ -34,11 +34,6 @@ DEFAULT_TOLERANCE = Fraction(1, 10)
 _CPU_SETTLES_SECONDS = 300  # a pod that has just started uses CPU for other things than its work
 _FIRST_READY_SECONDS = 30  # not ready since before this: it never was
 _NANO = 10**9
-_ADAPTERS = {
-    "Pods": "no custom metrics API (custom.metrics.k8s.io) registered",
-    "Object": "no custom metrics API (custom.metrics.k8s.io) registered",
-    "External": "no external metrics API (external.metrics.k8s.io) registered",
-}
 
 
 class MetricProposal(msgspec.Struct, frozen=True):
@@ -83,13 +78,12 @@ def propose_replicas(
     tolerance: Tolerance,
     now: datetime,
 ) -> MetricProposal:
-    """Compute the proposal of one metric.
+    """Compute the proposal of a metric of CPU or memory.
 
     ``pods``: those of the workload. ``current``: how many it asks for. ``usage``: by node.
     """
     source, container = metric.resource or metric.container_resource, ""
-    if source is None:
-        return MetricProposal(problem=_ADAPTERS.get(metric.type, f"unknown metric type {metric.type}"))
+    assert source is not None  # other metrics are adapters'
     if metric.container_resource is not None:
         container = metric.container_resource.container
     live = [pod for pod in pods if pod.metadata.deletion_timestamp is None and pod.status.phase != "Failed"]
@@ -106,7 +100,7 @@ def propose_replicas(
         return MetricProposal(problem=f"no metrics known of {source.name} for any ready pod")
     goals, busiest = _goals(live, source.target, wanted)
     known = {uid: samples[uid].amount for uid in steady}
-    replicas = _replicas(known, unready, silent, goals, busiest, current, tolerance)
+    replicas = replicas_for_pods(known, unready, silent, goals, busiest, current, tolerance)
     value = _value(known, wanted, source.name)
     if metric.container_resource is not None:
         current_value = ContainerResourceMetricStatus(name=source.name, container=container, current=value)
@@ -117,7 +111,7 @@ def propose_replicas(
     return MetricProposal(replicas, status, what)
 
 
-def _replicas(
+def replicas_for_pods(
     known: Mapping[str, Fraction],
     unready: Sequence[str],
     silent: Sequence[str],
@@ -126,6 +120,7 @@ def _replicas(
     current: int,
     tolerance: Tolerance,
 ) -> int:
+    """Return how many pods bring the ``known`` values to their ``goals``; the others count against the change."""
     ratio = _ratio(known, goals)
     counted = dict(known)
     if ratio > 1:

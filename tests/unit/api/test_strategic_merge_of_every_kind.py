@@ -23,7 +23,11 @@ from orchestr8.api.patch import strategic_merge_patch
 from orchestr8.api.shape import FieldInfo, Shape, fields_of
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
-_OTHERS = ("orchestr8.io/", "apiextensions.k8s.io/")  # kubectl has no types of its own for their kinds
+_OTHERS = (
+    "apiregistration.k8s.io",
+    "orchestr8.io/",
+    "apiextensions.k8s.io/",
+)  # kubectl has no types of its own for their kinds
 STORED = [kind for kind in kinds.KINDS if kind.stored and not kind.api_version.startswith(_OTHERS)]
 TARGETS, PATCHES, DEPTH = 12, 3, 7
 PASSED_OVER = ("apiVersion", "kind", "managedFields", "overlay")  # the last is ours alone

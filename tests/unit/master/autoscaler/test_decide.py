@@ -20,6 +20,7 @@ from orchestr8.api.workloads.autoscaling import (
     MetricSpec,
 )
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.autoscaler.adapters import AdapterAnswers
 from orchestr8.master.autoscaler.decide import ScalingHistory, decide
 from orchestr8.master.nodes.usage import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.store.command import Key
@@ -44,6 +45,7 @@ class Cluster(World):
         super().__init__()
         self.seconds = 10_000.0
         self.remembered = ScalingHistory()
+        self.answers: AdapterAnswers = {}
         self.loads: list[float | None] = []
         self.put(deployment(replicas=len(loads) if replicas is None else replicas))
         self.load(*loads)
@@ -88,7 +90,7 @@ class Cluster(World):
         remembered = self.remembered
 
         def look(view: Any, key: Key, now: Any) -> Plan:
-            plan, self.remembered = decide(view, key, now, self.uses(), remembered)
+            plan, self.remembered = decide(view, key, now, self.uses(), remembered, self.answers)
             return plan
 
         return self.step(look, WEB)

@@ -10,10 +10,16 @@ from orchestr8.api.events import Event
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.clock import Clock
+from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.autoscaler.loop import LOOK_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
+from tests.unit.master.autoscaler.test_adapters import QUEUE, registered, values
 from tests.unit.master.autoscaler.test_decide import Cluster
 from tests.unit.master.controllers.cluster import LocalStore
+
+
+async def no_adapter(api_service: str, path: str, identity: Identity) -> bytes:
+    raise AssertionError("no metric here is an adapter's")
 
 
 async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(autojump_clock: object) -> None:
@@ -26,7 +32,7 @@ async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(aut
 
     async with trio.open_nursery() as nursery:
         clock = Clock(cluster.now.wall.timestamp() - trio.current_time())
-        nursery.start_soon(run_autoscaler, store, store, clock, cluster.names, usage)
+        nursery.start_soon(run_autoscaler, store, store, clock, cluster.names, usage, no_adapter)
         await trio.sleep(1.5 * LOOK_SECONDS)
         assert cluster.get(Deployment, "web").spec.replicas == 4
         assert [event.reason for event in cluster.list(Event)] == ["SuccessfulRescale"]
@@ -35,3 +41,24 @@ async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(aut
         await trio.sleep(2 * LOOK_SECONDS)
         assert len(asked) == 1
         nursery.cancel_scope.cancel()
+
+
+async def test_an_adapter_is_asked_as_the_autoscaler_and_a_silent_one_holds_nothing_up(autojump_clock: object) -> None:
+    silent = {**QUEUE, "external": {**QUEUE["external"], "metric": {"name": "silent"}}}
+    cluster = registered(Cluster(0.5, 0.5, metrics=[silent, QUEUE]))
+    store, users = LocalStore(cluster.state), set()
+
+    async def usage() -> Mapping[str, NodeUsage]:
+        return {}
+
+    async def get(api_service: str, path: str, identity: Identity) -> bytes:
+        users.add(identity.user)
+        if path.endswith("/silent"):
+            await trio.sleep_forever()
+        return values(queue="40")
+
+    with trio.move_on_after(1.9 * LOOK_SECONDS):
+        clock = Clock(cluster.now.wall.timestamp() - trio.current_time())
+        await run_autoscaler(store, store, clock, cluster.names, usage, get)
+    assert cluster.get(Deployment, "web").spec.replicas == 4
+    assert users == {"system:serviceaccount:kube-system:horizontal-pod-autoscaler"}

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import math
 import random
-import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from weakref import WeakValueDictionary
 
 import h11
@@ -24,7 +23,6 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
     TEXT,
-    ClientGone,
     HttpError,
     Relay,
     RelayedResponse,
@@ -35,8 +33,8 @@ from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.proxy import headers as fronts
+from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
-from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
 from orchestr8.master.apiserver.verbs.proxy.targets import (
     PodPort,
     ProxyTarget,
@@ -45,9 +43,6 @@ from orchestr8.master.apiserver.verbs.proxy.targets import (
     service_pod_ports,
     unavailable,
 )
-
-_READ_BYTES = 64 * limits.KIB
-_HTML_CHUNK_BYTES = 4 * limits.KIB  # of HTML rewritten at once: it takes a millisecond, then other tasks run
 
 
 class ProxyHandler:
@@ -86,7 +81,7 @@ class ProxyHandler:
                 with trio.CancelScope(deadline=trio.current_time() + limits.PROXY_CONNECT_SECONDS) as scope:
                     async with self._connected(backend, tls=proxied_name.tls) as stream:
                         scope.deadline = math.inf
-                        await _exchange(stream, head, request.body, relay, addresses)
+                        await exchange(stream, head, request.body, relay, addresses)
             except (Orchestr8Error, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
                 reason = error.message if isinstance(error, Orchestr8Error) else str(error.__cause__ or error)
                 raise unavailable(f"{backend} does not answer: {reason or type(error).__name__}") from error
@@ -111,73 +106,4 @@ class ProxyHandler:
         limiter = self._limiters.setdefault(node, trio.CapacityLimiter(limits.PROXY_REQUESTS_PER_NODE))
         params = {"uid": backend.pod.metadata.uid, "port": backend.port, "address": backend.address}
         async with limiter, self._deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
-            yield await start_tls(PodStream(stream), _unverified_tls()) if tls else PodStream(stream)
-
-
-def _unverified_tls() -> ssl.SSLContext:
-    """Accept any certificate of the pod, as Kubernetes does: the path to the pod belongs to the cluster."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
-
-
-async def _exchange(
-    stream: trio.abc.Stream, head: h11.Request, body: bytes, relay: Relay, addresses: AddressRewriter
-) -> None:
-    """Send the request and relay the response.
-
-    Raises ClientGone, and for errors of the pod Orchestr8Error, BrokenResourceError and RemoteProtocolError.
-    """
-    http = h11.Connection(h11.CLIENT, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
-    parts = [http.send(head), http.send(h11.Data(data=body)) if body else b"", http.send(h11.EndOfMessage())]
-    failure: Exception | None = None
-
-    async def send_request() -> None:
-        with suppress(
-            Orchestr8Error, trio.BrokenResourceError
-        ):  # the pod may have answered all the same: reading its response will show
-            await stream.send_all(b"".join(part for part in parts if part))
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(send_request)
-        try:
-            await _relay_response(stream, http, relay, addresses)
-        except (Orchestr8Error, ClientGone, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
-            failure = error
-        nursery.cancel_scope.cancel()
-    if failure is not None:
-        raise failure
-
-
-async def _relay_response(
-    stream: trio.abc.Stream, http: h11.Connection, relay: Relay, addresses: AddressRewriter
-) -> None:
-    rewriter: HtmlLinkRewriter | None = None
-    while True:
-        match event := http.next_event():
-            case h11.NEED_DATA:
-                http.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
-            case h11.Response():
-                headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
-                rewriter = (
-                    HtmlLinkRewriter(addresses.to_client_address)
-                    if fronts.is_readable_html(event.status_code, dict(headers))
-                    else None
-                )
-                await relay.begin(
-                    event.status_code,
-                    fronts.client_response_headers(headers, addresses, rewritten=rewriter is not None),
-                )
-            case h11.Data() if rewriter is not None:
-                for start in range(0, len(event.data), _HTML_CHUNK_BYTES):
-                    if data := rewriter.feed(bytes(event.data[start : start + _HTML_CHUNK_BYTES])):
-                        await relay.send(data)
-            case h11.Data():
-                await relay.send(bytes(event.data))
-            case h11.EndOfMessage():
-                if rewriter is not None and (data := rewriter.finish()):
-                    await relay.send(data)
-                return
-            case h11.ConnectionClosed():
-                raise unavailable("it has closed the connection")
+            yield await start_tls(PodStream(stream), unverified_tls()) if tls else PodStream(stream)

@@ -85,7 +85,9 @@ def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]
     yield "connection", "close"
 
 
-def client_response_headers(headers: Iterable[tuple[str, str]], front: AddressRewriter, *, rewritten: bool) -> Headers:
+def client_response_headers(
+    headers: Iterable[tuple[str, str]], front: AddressRewriter | None, *, rewritten: bool
+) -> Headers:
     """Return the headers of the pod's response for the client, with names in lower case.
 
     ``rewritten`` says that the body will have another length.
@@ -95,7 +97,7 @@ def client_response_headers(headers: Iterable[tuple[str, str]], front: AddressRe
     if rewritten or any(name == "transfer-encoding" for name, _ in headers):
         dropped |= {"content-length"}
     return tuple(
-        (name, front.to_client_address(value) if name == "location" else value)
+        (name, front.to_client_address(value) if name == "location" and front is not None else value)
         for name, value in headers
         if name not in dropped and not name.startswith(_CORS_PREFIX)
     )

@@ -56,7 +56,7 @@ class Pods:
         self.opened: list[tuple[str, str, dict[str, Any]]] = []
         self.open_now = 0
         self._nursery = nursery
-        self._tls = _server_side()
+        self.tls = _server_side()
 
     @asynccontextmanager
     async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[_Forwarded]:
@@ -70,7 +70,7 @@ class Pods:
             return self.serve(request)
 
         here, there = trio.testing.lockstep_stream_pair()  # who is not read has to wait
-        served: trio.abc.Stream = trio.SSLStream(there, self._tls, server_side=True) if port in TLS else there
+        served: trio.abc.Stream = trio.SSLStream(there, self.tls, server_side=True) if port in TLS else there
         http = HttpServer(answer, lambda request: None, trio.Event())
         self._nursery.start_soon(http.serve, served)
         self.open_now += 1

@@ -1,0 +1,146 @@
+"""Send requests to aggregated API servers: over TLS with the front proxy's certificate, in the name of a user.
+
+A server that is a pod is reached through its worker, as webhooks are (pod_connections.py).
+"""
+
+from __future__ import annotations
+
+import math
+import ssl
+from collections.abc import Iterable
+from functools import cached_property, lru_cache
+from weakref import WeakValueDictionary
+
+import h11
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.api_services import APIService
+from orchestr8.api.meta import Status
+from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
+from orchestr8.master.apiserver.aggregation.requests import identity_headers
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Headers, HttpError, Identity, Relay, Request
+from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
+from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
+from orchestr8.master.apiserver.verbs.proxy.headers import pod_request_headers, quote_path
+from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+from orchestr8.pki import front_proxy, tls_contexts
+from orchestr8.pki.files import TlsIdentity
+
+# Who asks for discovery documents; servers know Kubernetes' aggregator by this name.
+AGGREGATOR = Identity("system:kube-aggregator", ("system:masters",))
+# Of one master to one APIService. Each takes a stream to the server's worker, and logs and exec need some too.
+REQUESTS_AT_ONCE = 16
+WATCHES_AT_ONCE = 24
+assert REQUESTS_AT_ONCE + WATCHES_AT_ONCE < limits.RPC_STREAMS_PER_CONNECTION
+_ANSWER_SECONDS = 60.0  # Kubernetes' time for a request
+_OWN_ANSWER_BYTES = 16 * limits.MIB  # prometheus-adapter lists every metric as a resource
+_CACHED_CONTEXTS = 32
+
+
+class ExtensionClient:
+    """Call aggregated API servers from one master."""
+
+    def __init__(self, deps: ApiDeps) -> None:
+        self._deps = deps
+        self._limiters: WeakValueDictionary[tuple[str, bool], trio.CapacityLimiter] = WeakValueDictionary()
+
+    async def pass_on(self, api_service: APIService, request: Request, relay: Relay, *, watch: bool) -> None:
+        """Pass on a client's request. Its own credentials and X-Remote headers are left out.
+
+        Raises ClientGone, BadRequest, TooManyRequests and HttpError 503.
+        """
+        target = quote_path(request.path) + (f"?{request.query.raw}" if request.query.raw else "")
+        headers = (*pod_request_headers(request, _host(api_service)), *identity_headers(request.identity))
+        await self._exchange(api_service, _head(request.method, target, headers), request.body, relay, watch=watch)
+
+    async def get(self, name: str, target: str, identity: Identity) -> bytes:
+        """Return the JSON that the server of the APIService ``name`` answers. Raises Orchestr8Error for any failure."""
+        api_service = self._deps.store.view().get(APIService, "", name)
+        if api_service is None or api_service.spec.service is None:
+            raise unavailable(f"APIService {name} names no service")
+        status, body = 0, bytearray()
+
+        async def begin(code: int, headers: Headers) -> None:
+            nonlocal status
+            status = code
+
+        async def collect(data: bytes) -> None:
+            body.extend(data)
+            if len(body) > _OWN_ANSWER_BYTES:
+                raise unavailable(f"the answer has more than {_OWN_ANSWER_BYTES} bytes")
+
+        headers = (("host", _host(api_service)), ("accept", "application/json"), ("connection", "close"))
+        head = _head("GET", target, (*headers, *identity_headers(identity)))
+        await self._exchange(api_service, head, b"", Relay(begin, collect), watch=False)
+        if not 200 <= status < 300:
+            raise HttpError(status, "", f"bad status {status}{_message_in(bytes(body))}")
+        return bytes(body)
+
+    async def _exchange(
+        self, api_service: APIService, head: h11.Request, body: bytes, relay: Relay, *, watch: bool
+    ) -> None:
+        spec, name = api_service.spec, api_service.metadata.name
+        service = spec.service
+        assert service is not None
+        most = WATCHES_AT_ONCE if watch else REQUESTS_AT_ONCE
+        limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(most))
+        if watch and not limiter.available_tokens:
+            raise TooManyRequests(f"this master passes on {most} watches to {name} at most: close some")
+        try:
+            tls = _tls(self._identity, spec.ca_bundle, bool(spec.insecure_skip_tls_verify))
+            with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:
+                opening = connect_to_service(self._deps, service.namespace or "", service.name or "", service.port or 0)
+                async with limiter, opening as plain:
+                    stream = await start_tls(plain, tls, _host(api_service))
+                    scope.relative_deadline = math.inf if watch else _ANSWER_SECONDS
+                    await exchange(stream, head, body, relay, None)
+        except trio.TooSlowError as error:
+            raise unavailable("error trying to reach service: context deadline exceeded") from error
+        except Orchestr8Error as error:
+            raise unavailable(f"error trying to reach service: {error.message}") from error
+        # A ValueError comes from a CA bundle that cannot be read.
+        except (OSError, ValueError, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
+            reason = str(error.__cause__ or error) or type(error).__name__
+            raise unavailable(f"error trying to reach service: {reason}") from error
+
+    @cached_property
+    def _identity(self) -> TlsIdentity:
+        return front_proxy.identity(self._deps.authority)
+
+
+@lru_cache(_CACHED_CONTEXTS)
+def _tls(identity: TlsIdentity, ca_bundle: bytes | None, insecure: bool) -> ssl.SSLContext:
+    if insecure:
+        context = unverified_tls()
+    else:
+        context = ssl.create_default_context(cadata=ca_bundle.decode("ascii") if ca_bundle else None)
+        # As Go does: any certificate of the bundle is trusted, and none needs the extensions that RFC 5280 asks for.
+        context.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
+    tls_contexts.reload(context, identity)
+    return context
+
+
+def _host(api_service: APIService) -> str:
+    service = api_service.spec.service
+    assert service is not None
+    return f"{service.name}.{service.namespace}.svc"
+
+
+def _head(method: str, target: str, headers: Iterable[tuple[str, str]]) -> h11.Request:
+    try:
+        encoded = [(name.encode(), value.encode()) for name, value in headers]
+        return h11.Request(method=method, target=target, headers=encoded)
+    except h11.LocalProtocolError as error:
+        raise BadRequest(f"the request or its user's name cannot be written in HTTP headers: {error}") from error
+
+
+def _message_in(body: bytes) -> str:
+    """Return the words of a Status after a colon, or ""."""
+    try:
+        message = msgspec.json.decode(body, type=Status).message
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return ""
+    return f": {message[:500]}" if message else ""

@@ -1,0 +1,89 @@
+"""Send one HTTP request over an open stream and relay the response in chunks: no more is read than the client takes."""
+
+from __future__ import annotations
+
+import ssl
+from contextlib import suppress
+
+import h11
+import trio
+
+from orchestr8 import limits
+from orchestr8.errors import Orchestr8Error
+from orchestr8.master.apiserver.messages import ClientGone, Relay
+from orchestr8.master.apiserver.verbs.proxy import headers as fronts
+from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
+from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
+from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+
+_READ_BYTES = 64 * limits.KIB
+_HTML_CHUNK_BYTES = 4 * limits.KIB  # of HTML rewritten at once: it takes a millisecond, then other tasks run
+
+
+def unverified_tls() -> ssl.SSLContext:
+    """Accept any certificate of the pod, as Kubernetes does: the path to the pod belongs to the cluster."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+async def exchange(
+    stream: trio.abc.Stream, head: h11.Request, body: bytes, relay: Relay, addresses: AddressRewriter | None
+) -> None:
+    """Send the request and relay the response; without ``addresses`` nothing in it is rewritten.
+
+    Raises ClientGone, and for errors of the pod Orchestr8Error, BrokenResourceError and RemoteProtocolError.
+    """
+    http = h11.Connection(h11.CLIENT, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
+    parts = [http.send(head), http.send(h11.Data(data=body)) if body else b"", http.send(h11.EndOfMessage())]
+    failure: Exception | None = None
+
+    async def send_request() -> None:
+        with suppress(
+            Orchestr8Error, trio.BrokenResourceError
+        ):  # the pod may have answered all the same: reading its response will show
+            await stream.send_all(b"".join(part for part in parts if part))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send_request)
+        try:
+            await _relay_response(stream, http, relay, addresses)
+        except (Orchestr8Error, ClientGone, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
+            failure = error
+        nursery.cancel_scope.cancel()
+    if failure is not None:
+        raise failure
+
+
+async def _relay_response(
+    stream: trio.abc.Stream, http: h11.Connection, relay: Relay, addresses: AddressRewriter | None
+) -> None:
+    rewriter: HtmlLinkRewriter | None = None
+    while True:
+        match event := http.next_event():
+            case h11.NEED_DATA:
+                http.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
+            case h11.Response():
+                headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
+                rewriter = (
+                    HtmlLinkRewriter(addresses.to_client_address)
+                    if addresses is not None and fronts.is_readable_html(event.status_code, dict(headers))
+                    else None
+                )
+                await relay.begin(
+                    event.status_code,
+                    fronts.client_response_headers(headers, addresses, rewritten=rewriter is not None),
+                )
+            case h11.Data() if rewriter is not None:
+                for start in range(0, len(event.data), _HTML_CHUNK_BYTES):
+                    if data := rewriter.feed(bytes(event.data[start : start + _HTML_CHUNK_BYTES])):
+                        await relay.send(data)
+            case h11.Data():
+                await relay.send(bytes(event.data))
+            case h11.EndOfMessage():
+                if rewriter is not None and (data := rewriter.finish()):
+                    await relay.send(data)
+                return
+            case h11.ConnectionClosed():
+                raise unavailable("it has closed the connection")

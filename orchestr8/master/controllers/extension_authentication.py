@@ -1,0 +1,70 @@
+"""Publish how other API servers recognise the cluster's users and masters, and the Role to read that. Pure.
+
+Programs built on Kubernetes' apiserver library read kube-system/extension-apiserver-authentication when they start.
+Source: Kubernetes, "Configure the Aggregation Layer".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from orchestr8.api.access.rbac import PolicyRule, Role
+from orchestr8.api.config import ConfigMap, Namespace
+from orchestr8.api.fields import change
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.batches import key_of
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.object_state import new_kinds_at
+from orchestr8.pki import front_proxy
+from orchestr8.pki.ca import Authority
+from orchestr8.store.command import Key
+from orchestr8.store.plan import NOTHING, Create, Plan, Update, Write
+from orchestr8.store.view import Change, View
+
+_KEY = Key("ConfigMap", "kube-system", "extension-apiserver-authentication")
+_READER = Role(
+    metadata=ObjectMeta(
+        name=f"{_KEY.name}-reader", namespace=_KEY.namespace, labels={"kubernetes.io/bootstrapping": "rbac-defaults"}
+    ),
+    rules=(
+        PolicyRule(
+            api_groups=("",), resources=("configmaps",), resource_names=(_KEY.name,), verbs=("get", "list", "watch")
+        ),
+    ),
+)
+_FOLLOWED = frozenset({_KEY, key_of(_READER), Key("Namespace", "", _KEY.namespace)})
+
+
+def decide(view: View, key: Key, now: Moment, authority: Authority | None) -> Plan:
+    """Plan the ConfigMap and the Role; ``key`` is always the same."""
+    if authority is None or view.get(Namespace, "", _KEY.namespace) is None:
+        return NOTHING
+    if (wake_at := new_kinds_at(view, now.wall)) is not None:
+        return Plan(wake_at=wake_at)
+    data = {
+        "client-ca-file": authority.certificate_pem.decode(),
+        "requestheader-allowed-names": f'["{front_proxy.CLIENT_NAME}"]',
+        "requestheader-client-ca-file": front_proxy.identity(authority).ca_pem.decode(),
+        "requestheader-extra-headers-prefix": '["X-Remote-Extra-"]',
+        "requestheader-group-headers": '["X-Remote-Group"]',
+        "requestheader-uid-headers": '["X-Remote-Uid"]',
+        "requestheader-username-headers": '["X-Remote-User"]',
+    }
+    writes: list[Write] = []
+    stored = view.get(ConfigMap, _KEY.namespace, _KEY.name)
+    if stored is None:
+        writes.append(Create(ConfigMap(metadata=ObjectMeta(name=_KEY.name, namespace=_KEY.namespace), data=data)))
+    elif stored.data != data:
+        writes.append(Update(change(stored, data=data)))
+    if view.stored(*key_of(_READER)) is None:
+        writes.append(Create(_READER))
+    return Plan(tuple(writes))
+
+
+def affected(change: Change, view: View) -> Iterator[Key]:
+    if change.key in _FOLLOWED:
+        yield _KEY
+
+
+def all_keys(view: View) -> Iterable[Key]:
+    return (_KEY,)

@@ -1,0 +1,56 @@
+"""Derive the authority and the client certificate by which aggregated API servers recognise a master.
+
+Such a server believes whatever user a client with this certificate names. So the authority is not the cluster's CA,
+which also signs what users ask for. Its keys follow from the key of that CA, and Ed25519 signs without chance: every
+master computes the same bytes, and nothing more must be stored, handed to a new master, backed up or renewed.
+Source: Kubernetes, "Configure the Aggregation Layer".
+"""
+
+from __future__ import annotations
+
+import hmac
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from orchestr8.pki.ca import P256_BYTES, Authority, PublicKey, key_to_pem
+from orchestr8.pki.files import TlsIdentity
+
+CLIENT_NAME = "front-proxy-client"
+_CA_NAME = "front-proxy-ca"
+
+
+def identity(authority: Authority) -> TlsIdentity:
+    """Return the client's certificate and key, with the certificate of its own authority."""
+    ca_key = ed25519.Ed25519PrivateKey.from_private_bytes(_derived(authority, _CA_NAME))
+    # Without its top bit the number is below the order of the curve.
+    key = ec.derive_private_key((int.from_bytes(_derived(authority, CLIENT_NAME)) >> 1) + 1, ec.SECP256R1())
+    root = _certificate(authority, _CA_NAME, ca_key.public_key(), 1).add_extension(
+        x509.BasicConstraints(ca=True, path_length=0), critical=True
+    )
+    client = _certificate(authority, CLIENT_NAME, key.public_key(), 2).add_extension(
+        x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False
+    )
+    ca_pem, client_pem = (each.sign(ca_key, None).public_bytes(serialization.Encoding.PEM) for each in (root, client))
+    return TlsIdentity(ca_pem, client_pem, key_to_pem(key))
+
+
+def _derived(authority: Authority, purpose: str) -> bytes:
+    secret = authority.key.private_numbers().private_value.to_bytes(P256_BYTES)
+    return hmac.digest(secret, f"orchestr8 {purpose}".encode(), "sha256")
+
+
+def _certificate(
+    authority: Authority, name: str, key: PublicKey | ed25519.Ed25519PublicKey, serial: int
+) -> x509.CertificateBuilder:
+    return (
+        x509.CertificateBuilder()
+        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
+        .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, _CA_NAME)]))
+        .public_key(key)
+        .serial_number(serial)
+        .not_valid_before(authority.certificate.not_valid_before_utc)
+        .not_valid_after(authority.certificate.not_valid_after_utc)
+    )

@@ -1,0 +1,84 @@
+"""Test APIServices as objects: the cluster's own, and what is refused, beside Kubernetes' own server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.master.controllers import api_services, custom_resource_definitions
+from tests.cluster.api import Refused
+from tests.kubernetes.server import Server
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, control, define
+
+SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
+TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+MERGE = "application/merge-patch+json"
+
+
+def api_service(group: str = "a.example", version: str = "v1", name: str = "", **spec: Any) -> dict[str, Any]:
+    usual = {"service": {"name": "web", "namespace": "default"}, "groupPriorityMinimum": 100, "versionPriority": 10}
+    return {
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "kind": "APIService",
+        "metadata": {"name": name or f"{version}.{group}"},
+        "spec": {"group": group, "version": version, **usual, **spec},
+    }
+
+
+async def names(api: Api) -> set[str]:
+    control(api, custom_resource_definitions, api_services)
+    return {item["metadata"]["name"] for item in (await api.made("GET", SERVICES))["items"]}
+
+
+async def test_what_the_cluster_serves_is_listed_while_it_is_served(api: Api) -> None:
+    await define(api)
+    listed = await names(api)
+    assert {"v1.", "v1.apps", f"v1.{GROUP}"} <= listed and "v1beta1.metrics.k8s.io" not in listed
+    table = (await api.call("GET", f"{SERVICES}/v1.apps", accept=TABLE)).value
+    assert table["rows"][0]["cells"][:3] == ["v1.apps", "Local", "True"]
+    await api.made("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
+    await api.made("DELETE", f"{SERVICES}/v1.apps")
+    assert await names(api) == listed - {f"v1.{GROUP}"}
+
+
+async def test_a_built_in_group_cannot_be_given_away(api: Api) -> None:
+    await api.made("POST", SERVICES, api_service("apps"))
+    assert (await api.made("GET", "/apis/apps/v1/deployments"))["kind"] == "DeploymentList"
+    await names(api)
+    assert "service" not in (await api.made("GET", f"{SERVICES}/v1.apps"))["spec"]
+
+
+async def test_an_api_service_has_a_status_of_its_own(api: Api) -> None:
+    made, path = await api.made("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
+    status = {"conditions": [{"type": "Available", "status": "False", "reason": "Resting"}]}
+    assert (await api.made("PUT", path, {**made, "status": status}))["status"] == {}
+    await api.made("PATCH", f"{path}/status", {"status": status}, content_type=MERGE)
+    table = (await api.call("GET", path, accept=TABLE)).value
+    assert table["rows"][0]["cells"][:3] == ["v1.a.example", "default/web", "False (Resting)"]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        api_service(),
+        api_service(service=None),
+        api_service(insecureSkipTLSVerify=True, groupPriorityMinimum=20_000, versionPriority=1_000),
+        api_service(name="other"),
+        api_service("", "v2"),
+        api_service(groupPriorityMinimum=0, versionPriority=1_001),
+        api_service(service={}),
+        api_service(service={"name": "web", "namespace": "default", "port": 0}),
+        api_service(insecureSkipTLSVerify=True, caBundle="YQ=="),
+        api_service(service=None, insecureSkipTLSVerify=True, caBundle="YQ=="),
+    ],
+)
+async def test_it_is_accepted_or_refused_as_by_kubernetes(api: Api, kubernetes_server: Server, body: Any) -> None:
+    ours = (await api.call("POST", f"{SERVICES}?dryRun=All", body)).value
+    try:
+        theirs = kubernetes_server.api().request("POST", f"{SERVICES}?dryRun=All", body, timeout_seconds=30)
+    except Refused as refusal:
+        assert f"{ours['code']}: {ours['message']}" == str(refusal)
+    else:
+        assert ours["spec"] == theirs["spec"]

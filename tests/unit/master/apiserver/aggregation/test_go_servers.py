@@ -1,0 +1,158 @@
+"""Test the aggregation layer against servers built on Kubernetes' apiserver library.
+
+A kube-apiserver with a custom kind stands behind a Service, and kubectl uses that kind through our API. kube-scheduler
+stands for the servers that delegate, such as metrics-server: it reads our ConfigMap and asks us about rights.
+"""
+
+from __future__ import annotations
+
+import base64
+import datetime as dt
+import json
+import socket
+import subprocess
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from orchestr8.api.config import ConfigMap, Namespace
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.service import (
+    SERVICE_NAME,
+    Endpoint,
+    EndpointSlice,
+    Service,
+    ServicePort,
+    ServiceSpec,
+    SliceEndpointPort,
+)
+from orchestr8.errors import Orchestr8Error
+from orchestr8.master.apiserver.aggregation.client import ExtensionClient
+from orchestr8.master.apiserver.messages import HttpError, Identity
+from orchestr8.master.controllers import Moment, extension_authentication
+from orchestr8.pki import ca, certificates, files, front_proxy
+from orchestr8.store.command import Key
+from tests.cluster.api import until
+from tests.kubernetes.server import PROGRAM, Server
+from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
+from tests.unit.master.apiserver.aggregation.test_handler import leading, until_reason
+from tests.unit.master.apiserver.fakes import AUTHORITY
+from tests.unit.master.apiserver.kubectl import kubectl_for
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, crontab, definition
+
+
+def published(api: Api) -> dict[str, str]:
+    """Store what the controller publishes, and return the ConfigMap's entries."""
+    api.store.put(Namespace(metadata=ObjectMeta(name="kube-system", uid="uid-system")))
+    now = Moment(api.deps.clock.now(), 0.0)
+    for write in extension_authentication.decide(api.store.view(), Key("", "", ""), now, AUTHORITY).writes:
+        api.store.put(write.obj)
+    stored = api.store.view().get(ConfigMap, "kube-system", "extension-apiserver-authentication")
+    assert stored is not None
+    return stored.data
+
+
+def behind_service(api: Api, port: int) -> None:
+    meta = ObjectMeta(name="web", namespace="default", labels={SERVICE_NAME: "web"})
+    api.store.put(Service(metadata=meta, spec=ServiceSpec(ports=(ServicePort(port=443),))))
+    endpoints, ports = (Endpoint(addresses=("127.0.0.1",)),), (SliceEndpointPort(port=port),)
+    api.store.put(EndpointSlice(metadata=meta, address_type="IPv4", endpoints=endpoints, ports=ports))
+
+
+class ExtensionServer(Server):
+    """Believes the front proxy, and shows a certificate for the Service ``web``."""
+
+    def _run(self, program: str, *arguments: str) -> None:
+        if program == str(PROGRAM):
+            key, folder = ca.new_key(), self._folder / "service"
+            subject = certificates.master("web", ["web.default.svc"])
+            signed = certificates.issue(AUTHORITY, key.public_key(), subject, dt.datetime.now(dt.UTC))
+            files.save_identity(folder, files.TlsIdentity(AUTHORITY.certificate_pem, signed, ca.key_to_pem(key)))
+            (folder / "front-proxy.crt").write_bytes(front_proxy.identity(AUTHORITY).ca_pem)
+            arguments += (
+                f"--tls-sni-cert-key={folder}/tls.crt,{folder}/tls.key:web.default.svc",
+                f"--requestheader-client-ca-file={folder}/front-proxy.crt",
+                "--requestheader-allowed-names=front-proxy-client",
+                "--requestheader-username-headers=X-Remote-User",
+                "--requestheader-uid-headers=X-Remote-Uid",
+                "--requestheader-group-headers=X-Remote-Group",
+                "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+            )
+        super()._run(program, *arguments)
+
+
+@pytest.fixture
+def extension(tmp_path: Path) -> Iterator[Server]:
+    with ExtensionServer(tmp_path / "server") as server:
+        server.api().request("POST", DEFINITIONS, definition(), timeout_seconds=30)
+        paths = partial(server.api().request, "GET", "/openapi/v3", timeout_seconds=30)
+        until("the kind is served", paths, holds=lambda index: f"apis/{GROUP}/v1" in index["paths"], seconds=60)
+        yield server
+
+
+@pytest.mark.conformance("aggregator-supports-the-sample-apiserver")
+async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Server, tmp_path: Path) -> None:
+    behind_service(api, int(extension.url.rpartition(":")[2]))
+    bundle = base64.b64encode(AUTHORITY.certificate_pem).decode()
+    async with leading(api), kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
+        await kubectl("apply", "-f", "-", stdin=json.dumps(api_service(GROUP, caBundle=bundle)))
+        await until_reason(api, "Passed", f"v1.{GROUP}")
+        assert (await kubectl("api-resources", f"--api-group={GROUP}", "-o", "name")).stdout == f"crontabs.{GROUP}\n"
+        assert "cronSpec" in (await kubectl("explain", "crontabs.spec")).stdout
+        await kubectl("apply", "-f", "-", stdin=json.dumps(crontab("first")))
+        watch = await kubectl.start(nursery, "get", "cr", "--watch", "-o", "name")
+        assert watch.stdout is not None
+        with trio.fail_after(60):
+            assert await watch.stdout.receive_some() == f"crontab.{GROUP}/first\n".encode()
+            await kubectl("apply", "-f", "-", stdin=json.dumps(crontab("second")))
+            assert await watch.stdout.receive_some() == f"crontab.{GROUP}/second\n".encode()
+        nursery.cancel_scope.cancel()
+    who = Identity("zoë", ("cooks", "a,b", "system:authenticated"), "7", {"example.com/scope": ("x", "y")})
+    with pytest.raises(HttpError, match='User "zoë" cannot list resource "crontabs"'):
+        await ExtensionClient(api.deps).get(f"v1.{GROUP}", f"/apis/{GROUP}/v1/crontabs", who)
+
+
+async def test_a_server_that_delegates_learns_the_front_proxy_and_the_rights_from_us(api: Api, tmp_path: Path) -> None:
+    published(api)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    behind_service(api, port)
+    await api.made("POST", SERVICES, api_service(insecureSkipTLSVerify=True))
+    async with kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
+        await kubectl("create", "clusterrolebinding", "a", "--clusterrole=system:auth-delegator", "--user=extension")
+        reader = "--role=extension-apiserver-authentication-reader"
+        await kubectl("create", "rolebinding", "a", "-n", "kube-system", reader, "--user=extension")
+        config = kubectl.kubeconfig(certificates.person("extension"))
+        command = [
+            str(PROGRAM.with_name("kube-scheduler")),
+            *("--bind-address=127.0.0.1", f"--secure-port={port}", "--authentication-tolerate-lookup-failure=false"),
+            *(f"--{what}kubeconfig={config}" for what in ("", "authentication-", "authorization-")),
+        ]
+        await nursery.start(partial(trio.run_process, command, stderr=subprocess.DEVNULL, cwd=tmp_path))
+        client = ExtensionClient(api.deps)
+
+        async def metrics(*groups: str) -> Any:
+            try:
+                return await client.get("v1.a.example", "/metrics", Identity("alice", groups))
+            except Orchestr8Error as error:
+                return error.message
+
+        with trio.fail_after(60):
+            while True:
+                if isinstance(await metrics("system:monitoring"), bytes):
+                    break
+                await trio.sleep(0.2)  # it does not listen yet
+        assert (await metrics("cooks")).startswith('bad status 403: forbidden: User "alice" cannot get path "/metrics"')
+        nursery.cancel_scope.cancel()
+
+
+def test_every_master_derives_the_same_front_proxy_and_it_is_not_the_clusters_ca() -> None:
+    identity = front_proxy.identity(AUTHORITY)
+    assert identity == front_proxy.identity(ca.load(AUTHORITY.certificate_pem, AUTHORITY.key_pem))
+    other = front_proxy.identity(ca.create(dt.datetime.now(dt.UTC)))
+    assert len({ca.spki_sha256(each) for each in (identity.ca_pem, other.ca_pem, AUTHORITY.certificate_pem)}) == 3
