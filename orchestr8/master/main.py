@@ -326,6 +326,7 @@ def _api_deps(
         why_fn=gathered.why,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
+        eviction_seconds=settings.master.eviction_seconds,
         usage_fn=nodes.usage,
         ready_fn=lambda: status.why_not_ready(store.status(), store.view()),
         staleness_fn=lambda: Staleness(
