@@ -45,19 +45,36 @@ class TlsStream(trio.abc.Stream):
         self._broken = False
 
     async def do_handshake(self) -> None:
-        while True:
-            try:
-                self._tls.do_handshake()
-            except ssl.SSLWantReadError:
-                await self._send_rest()
-                await self._fill()
-            except ssl.SSLError as error:
-                with suppress(trio.BrokenResourceError):
-                    self._push()  # the TLS alert tells the other side why
-                raise self._break(error) from error
-            else:
-                await self._send_rest()
-                return
+        while not await self._sent(self._handshake_step()):
+            await self._fill()
+
+    async def accept_handshake(self, turns: trio.CapacityLimiter) -> None:
+        """Do a server's handshake, each step in a thread when it is its turn.
+
+        A step computes for milliseconds: in the event loop, hundreds of them would keep everything else waiting.
+        """
+        await self._fill()
+        while not await self._sent(await trio.to_thread.run_sync(self._handshake_step, limiter=turns)):
+            await self._fill()
+
+    def _handshake_step(self) -> bool | ssl.SSLError:
+        """Go on as far as the bytes that have come allow. Return whether the handshake is complete, or its error."""
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            return False
+        except ssl.SSLError as error:
+            return error
+        return True
+
+    async def _sent(self, step: bool | ssl.SSLError) -> bool:
+        """Send what a step of the handshake has to say, and return its result or raise its error."""
+        if isinstance(step, ssl.SSLError):
+            with suppress(trio.BrokenResourceError):
+                self._push()  # the TLS alert tells the other side why
+            raise self._break(step) from step
+        await self._send_rest()
+        return step
 
     @property
     def protocol(self) -> str | None:
@@ -104,9 +121,9 @@ class TlsStream(trio.abc.Stream):
 
     async def _fill(self) -> None:
         while True:
-            await self._wait(trio.lowlevel.wait_readable)
+            await trio.lowlevel.wait_readable(self._descriptor())
             try:
-                data = os.read(self._socket.fileno(), _READ_BYTES)
+                data = os.read(self._descriptor(), _READ_BYTES)
             except (BlockingIOError, InterruptedError):
                 continue
             except OSError as error:
@@ -129,11 +146,23 @@ class TlsStream(trio.abc.Stream):
 
         Return False if a part is left: call ``send_all`` soon, which sends that part first.
         """
-        self._encrypt(data)
-        return self._push()
+        if self._unsent or self._broken or not 0 < len(data) <= _PIECE_BYTES:
+            self._encrypt(data)
+            return self._push()
+        try:  # the same in fewer steps, as it is taken for each answer and for each watcher of a change
+            self._tls.write(data)
+            records = self._leaving.read()
+            sent = os.write(self._socket.fileno(), records)
+        except (BlockingIOError, InterruptedError):
+            sent = 0
+        except OSError as error:  # those of OpenSSL too
+            raise self._break(error) from error
+        if sent < len(records):
+            self._unsent = memoryview(records)[sent:]
+        return sent == len(records)
 
     async def wait_send_all_might_not_block(self) -> None:
-        await self._wait(trio.lowlevel.wait_writable)
+        await trio.lowlevel.wait_writable(self._descriptor())
 
     def _encrypt(self, data: bytes | bytearray | memoryview) -> None:
         self._check()
@@ -147,7 +176,7 @@ class TlsStream(trio.abc.Stream):
 
     async def _send_rest(self) -> None:
         while not self._push():
-            await self._wait(trio.lowlevel.wait_writable)
+            await trio.lowlevel.wait_writable(self._descriptor())
 
     def _push(self) -> bool:
         """Hand encrypted bytes to the kernel. Return whether all of them have left."""
@@ -174,10 +203,11 @@ class TlsStream(trio.abc.Stream):
                 self._push()
         await self.transport_stream.aclose()
 
-    async def _wait(self, wait: Any) -> None:
-        if self._socket.fileno() < 0:
+    def _descriptor(self) -> int:
+        descriptor = self._socket.fileno()
+        if descriptor < 0:
             raise trio.ClosedResourceError("this stream was closed")
-        await wait(self._socket)
+        return descriptor
 
     def _check(self) -> None:
         if self._broken:

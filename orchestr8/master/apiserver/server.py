@@ -27,7 +27,8 @@ from orchestr8.master.apiserver.transport.connection import HttpConnection
 from orchestr8.rpc.network import UnauthenticatedConnections, listen
 from orchestr8.rpc.tls import TlsStream
 
-_ACCEPT_BACKLOG = 512
+_ACCEPT_BACKLOG = 1_024
+_HANDSHAKES_AT_ONCE = 2  # computed in threads; OpenSSL needs no lock of Python's
 # Sent to a client that speaks HTTP without TLS. Its request has not been read.
 _HTTPS_ONLY = b"HTTP/1.0 400 Bad Request\r\nconnection: close\r\n\r\nthis port speaks HTTPS only: use https://\n"
 
@@ -75,13 +76,32 @@ async def serve_http(
     async with trio.open_nursery() as connections:
         async with trio.open_nursery() as listening:
             accept = functools.partial(server.accept, tls=tls)
-            listening.start_soon(
-                functools.partial(trio.serve_listeners, handler_nursery=connections), accept, listeners
-            )
+            paced = [_PacedListener(listener, server.handshakes) for listener in listeners]
+            listening.start_soon(functools.partial(trio.serve_listeners, handler_nursery=connections), accept, paced)
             task_status.started((bound[0], bound[1]))
             await stopping.wait()
             listening.cancel_scope.cancel()
         server.stop()
+
+
+class _PacedListener(trio.abc.Listener[trio.SocketStream]):
+    """Accept a connection when the handshakes before it have had their turn.
+
+    When all clients of a lost master come at once, they wait in the kernel's queue. Accepted together, they would
+    exceed the limit of unauthenticated connections and push each other out.
+    """
+
+    def __init__(self, listener: trio.SocketListener, handshakes: trio.CapacityLimiter) -> None:
+        self._listener = listener
+        self._handshakes = handshakes
+
+    async def accept(self) -> trio.SocketStream:
+        await self._handshakes.acquire()
+        self._handshakes.release()
+        return await self._listener.accept()
+
+    async def aclose(self) -> None:
+        await self._listener.aclose()
 
 
 class HttpServer:
@@ -91,7 +111,8 @@ class HttpServer:
         self.handler = handler
         self.check_before_body = gate
         self._stopping = stopping
-        self._connections = 0
+        self._connections: dict[HttpConnection, None] = {}
+        self.handshakes = trio.CapacityLimiter(_HANDSHAKES_AT_ONCE)
         self._strangers = UnauthenticatedConnections()
         self._body_bytes = 0
         self._endless_scopes: dict[trio.CancelScope, float] = {}
@@ -103,23 +124,23 @@ class HttpServer:
         except OSError:  # the client has disconnected
             return
         with self._strangers.accept(remote, limits.HTTP_UNAUTHENTICATED_CONNECTIONS) as on_authenticated:
-            await self._accept(tcp, tls, remote, on_authenticated)
+            stream = TlsStream(tcp, tls, server_side=True)
+            if await self._handshake(stream):
+                await self.serve(stream, _certificate(stream), remote, on_authenticated)
 
-    async def _accept(
-        self, tcp: trio.SocketStream, tls: ssl.SSLContext, remote: str, on_authenticated: Callable[[], None]
-    ) -> None:
-        stream = TlsStream(tcp, tls, server_side=True)
+    async def _handshake(self, stream: TlsStream) -> bool:
+        """Return whether the handshake has succeeded; otherwise the connection is closed."""
         try:
             with trio.fail_after(limits.HTTP_HEADER_SECONDS):
-                await stream.do_handshake()
+                await stream.accept_handshake(self.handshakes)
         except (trio.BrokenResourceError, trio.TooSlowError, ssl.SSLError, OSError) as error:
             cause = error.__cause__ or error
             get_logger().info("TLS handshake failed", reason=str(cause) or type(cause).__name__)
             if isinstance(cause, ssl.SSLError) and cause.reason == "HTTP_REQUEST":
-                await _send_https_only(tcp)
-            await trio.aclose_forcefully(tcp)
-            return
-        await self.serve(stream, _certificate(stream), remote, on_authenticated)
+                await _send_https_only(stream.transport_stream)
+            await trio.aclose_forcefully(stream.transport_stream)
+            return False
+        return True
 
     async def serve(
         self,
@@ -132,28 +153,29 @@ class HttpServer:
 
         ``on_authenticated`` is called when the client has authenticated.
         """
-        self._connections += 1
         connection = HttpConnection(self, stream, certificate, remote, on_authenticated)
+        self._connections[connection] = None
         try:
-            if self._connections > limits.HTTP_CONNECTIONS:
+            if len(self._connections) > limits.HTTP_CONNECTIONS:
                 await connection.refuse(TooManyRequests("this master has as many connections as it may: try another"))
-            else:
-                while await connection.exchange():
-                    pass
+            elif not self._stopping.is_set():
+                await connection.serve()
         except ClientGone:
             pass  # the client has disconnected
         finally:
-            self._connections -= 1
+            del self._connections[connection]
             with trio.move_on_after(limits.HTTP_CLOSE_SECONDS, shield=True):
                 await _close(stream)
 
     def stop(self) -> None:
+        for connection in self._connections:
+            connection.stop()
         for scope, grace_seconds in self._endless_scopes.items():
             _cancel_after(scope, grace_seconds)
 
     @contextmanager
     def until_stopped(self, grace_seconds: float = 0.0) -> Iterator[trio.CancelScope]:
-        """Return a scope for work without an end of its own, such as an idle connection or a stream.
+        """Return a scope for work without an end of its own, such as a stream.
 
         The scope is cancelled when the server stops, or ``grace_seconds`` after that.
         """

@@ -1,15 +1,13 @@
 """Serve one HTTP/1.1 connection: read requests whole, handle them one after another, write the responses. Uses h11.
 
-Input that is not HTTP/1.1, too large or too late gets a Status, and the connection is closed. While a stream is
-written, the connection is also read, so that a client's departure ends the stream at once; until the first byte is
-written, an error still becomes a proper Status.
+Input that is not HTTP/1.1, too large or too late gets a Status, and the connection is closed.
 """
 
 from __future__ import annotations
 
-import ssl
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+import math
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from http import HTTPStatus
 from typing import Protocol
 
@@ -24,11 +22,8 @@ from orchestr8.master.apiserver.messages import (
     BeforeBodyCheck,
     ClientCertificate,
     ClientGone,
-    EagerSend,
     Handler,
-    Headers,
     HttpError,
-    Relay,
     RelayedResponse,
     Request,
     Response,
@@ -37,6 +32,7 @@ from orchestr8.master.apiserver.messages import (
     StreamResponse,
 )
 from orchestr8.master.apiserver.statuses import error_response
+from orchestr8.master.apiserver.transport.client_stream import ClientStream
 from orchestr8.master.apiserver.transport.headers import (
     HeaderCache,
     build_request,
@@ -45,12 +41,10 @@ from orchestr8.master.apiserver.transport.headers import (
     parse_headers,
     response_head,
 )
+from orchestr8.master.apiserver.transport.streaming import StreamWriter
 from orchestr8.master.apiserver.transport.websocket import RawSocket, serve_socket
-from orchestr8.rpc.tls import TlsStream
 
-_READ_BYTES = 64 * limits.KIB
 _TOO_LARGE_MESSAGE = f"the body is longer than {limits.HTTP_BODY_BYTES} bytes"
-_CONNECTION_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ssl.SSLError, OSError)
 Taker = Callable[[int], None]
 
 
@@ -66,7 +60,7 @@ class ConnectionServer(Protocol):
 
 
 class HttpConnection:
-    """Serve the requests of one connection; the owner calls ``exchange`` until it returns False.
+    """Serve the requests of one connection.
 
     Every method raises ClientGone when the client has disconnected. ``on_authenticated`` is called when the client has
     authenticated.
@@ -81,49 +75,73 @@ class HttpConnection:
         on_authenticated: Callable[[], None],
     ) -> None:
         self._server = server
-        self._stream = stream
+        self._client = ClientStream(stream)
         self._certificate = certificate
         self._remote = remote
-        self._authenticated = on_authenticated
+        self._on_authenticated: Callable[[], None] | None = on_authenticated  # until it is called
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
         self._request_head: h11.Request | None = None
         self._headers = HeaderCache()
+        self._has_early_bytes = False  # h11 has the beginning of the next request
+        self._reserved_bytes = 0
+        self._scope = trio.CancelScope()
+        self._idle_at = math.inf
+        self._is_idle = self._is_stopping = False
 
-    async def exchange(self) -> bool:
-        """Serve one request. Return False when the connection is to be closed."""
+    async def serve(self) -> None:
+        """Serve requests until either side closes the connection, it is idle for too long, or ``stop`` is called."""
+        with self._scope:
+            while self._has_early_bytes or not self._is_stopping:
+                data = b""
+                if not self._has_early_bytes:
+                    self._keep_open()
+                    self._is_idle = True
+                    data = await self._client.receive()
+                    self._is_idle = False
+                self._keep_open()
+                if not await self._exchange(data):
+                    return
+
+    def stop(self) -> None:
+        """End the connection when the current request is answered."""
+        self._is_stopping = True
+        if self._is_idle:
+            self._scope.cancel()
+
+    async def _exchange(self, data: bytes) -> bool:
+        """Serve one request, which begins with ``data`` or with what h11 has. Return False to close the connection."""
         try:
-            data, repeated_request = b"", None
-            if not self._http.trailing_data[0]:
-                first = await self._wait()
-                if first is None:
+            repeated_request = self._headers.read(data)
+            if repeated_request is not None:
+                self._reserve(len(repeated_request.body))
+                request = build_request(*repeated_request, self._certificate, self._remote)
+            else:
+                if not self._has_early_bytes:
+                    self._http.receive_data(data)
+                parsed = await self._read(self._reserve)
+                if parsed is None:
                     return False
-                data, repeated_request = first, self._headers.read(first)
-                if repeated_request is None:
-                    self._http.receive_data(data)
-            with self._reserved_bytes() as reserve:
-                if repeated_request is not None:
-                    reserve(len(repeated_request.body))
-                    request = self._to_request(*repeated_request)
-                else:
-                    parsed = await self._read(reserve)
-                    if parsed is None:
-                        return False
-                    request = parsed
-                    self._headers.learn(data, request.headers)
-                response = await self._server.handler(request)
-                if not isinstance(response, Response) or response.status != HTTPStatus.UNAUTHORIZED:
-                    self._accepted(request)
-                if repeated_request is not None:
-                    if isinstance(response, Response) and (encoded := encode_response(response)):
-                        await self._send(encoded)
-                        return True
-                    self._http.receive_data(data)
-                    await self._read(lambda size_bytes: None)
-                if isinstance(response, RelayedResponse):  # its body stays reserved until the response ends
-                    await self._write_stream(response)
+                request = parsed
+                self._headers.learn(data, request.headers)
+            response = await self._server.handler(request)
+            if self._on_authenticated and (
+                not isinstance(response, Response) or response.status != HTTPStatus.UNAUTHORIZED
+            ):
+                self._accepted(request)
+            if repeated_request is not None:
+                if isinstance(response, Response) and (encoded := encode_response(response)):
+                    await self._client.send(encoded)
+                    return True
+                self._http.receive_data(data)
+                await self._read(lambda size_bytes: None)
+            if isinstance(response, RelayedResponse):  # its body stays reserved until the response ends
+                await self._write_stream(response)
         except Orchestr8Error as error:
             await self.refuse(error)
             return False
+        finally:
+            self._server.release(self._reserved_bytes)
+            self._reserved_bytes = 0
         head = self._request_head
         assert head is not None
         if isinstance(response, SocketResponse):
@@ -138,6 +156,7 @@ class HttpConnection:
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             return False
         self._http.start_next_cycle()
+        self._has_early_bytes = bool(self._http.trailing_data[0])
         return True
 
     async def refuse(self, error: Orchestr8Error) -> None:
@@ -152,12 +171,15 @@ class HttpConnection:
 
     # -- reading --------------------------------------------------------------------------------------
 
-    async def _wait(self) -> bytes | None:
-        """Return the first bytes of a request; None when the client is idle for too long or the server stops."""
-        with self._server.until_stopped() as scope:
-            scope.deadline = trio.current_time() + limits.HTTP_IDLE_SECONDS
-            return await self._receive()
-        return None
+    def _keep_open(self) -> None:
+        """Give the connection HTTP_IDLE_SECONDS from now, which is more than any request but a stream takes.
+
+        The one scope of the connection is moved at most once a second: a scope for each wait would cost a tenth of a
+        request.
+        """
+        earliest = trio.current_time() + limits.HTTP_IDLE_SECONDS
+        if not earliest <= self._idle_at < math.inf:
+            self._scope.deadline = self._idle_at = earliest + 1
 
     async def _read(self, reserve: Taker) -> Request | None:
         """Parse a request with h11, which has its first bytes already. Return None when the client disconnects."""
@@ -165,7 +187,8 @@ class HttpConnection:
         if not isinstance(head, h11.Request):
             return None
         self._request_head = head
-        request = self._to_request(head.method.decode("ascii"), head.target.decode("ascii"), parse_headers(head))
+        method, target = head.method.decode("ascii"), head.target.decode("ascii")
+        request = build_request(method, target, parse_headers(head), b"", self._certificate, self._remote)
         if has_body(head):
             self._server.check_before_body(request)
             self._accepted(request)
@@ -173,18 +196,17 @@ class HttpConnection:
 
     def _accepted(self, request: Request) -> None:
         """Count the client as authenticated, unless its request got in without credentials, as health checks do."""
-        if request.certificate is not None or request.headers.get("authorization"):
-            self._authenticated()
-
-    def _to_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Request:
-        return build_request(method, target, headers, body, self._certificate, self._remote)
+        if self._on_authenticated and (request.certificate is not None or request.headers.get("authorization")):
+            self._on_authenticated()
+            self._on_authenticated = None
 
     async def _read_body(self, head: h11.Request, reserve: Taker) -> bytes:
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
         if int(length) > limits.HTTP_BODY_BYTES:
             raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
         if self._http.they_are_waiting_for_100_continue:
-            await self._send(self._http.send(h11.InformationalResponse(status_code=100, headers=[], reason="Continue")))
+            go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
+            await self._client.send(self._http.send(go_on))
         body = bytearray()
         deadline = trio.current_time() + limits.HTTP_BODY_SECONDS
         while isinstance(event := await self._next_event(deadline), h11.Data):
@@ -200,27 +222,17 @@ class HttpConnection:
         try:
             with trio.fail_at(deadline):
                 while (event := self._http.next_event()) is h11.NEED_DATA:
-                    self._http.receive_data(await self._receive())
+                    self._http.receive_data(await self._client.receive())
         except h11.RemoteProtocolError as error:
             raise HttpError(error.error_status_hint, "BadRequest", f"this is not HTTP/1.1: {error}") from error
         except trio.TooSlowError as error:
             raise HttpError(408, "Timeout", "the request did not arrive in time") from error
         return event
 
-    @contextmanager
-    def _reserved_bytes(self) -> Iterator[Taker]:
-        """Reserve memory for the body of one request as it arrives, and release it at the end."""
-        reserved_bytes = 0
-
-        def reserve(size_bytes: int) -> None:
-            nonlocal reserved_bytes
-            self._server.reserve(size_bytes)
-            reserved_bytes += size_bytes
-
-        try:
-            yield reserve
-        finally:
-            self._server.release(reserved_bytes)
+    def _reserve(self, size_bytes: int) -> None:
+        """Reserve memory for the body of the current request as it arrives."""
+        self._server.reserve(size_bytes)
+        self._reserved_bytes += size_bytes
 
     # -- writing --------------------------------------------------------------------------------------
 
@@ -234,92 +246,29 @@ class HttpConnection:
         if response.body and (self._request_head is None or self._request_head.method != b"HEAD"):
             parts.append(self._http.send(h11.Data(data=response.body)))
         parts.append(self._http.send(h11.EndOfMessage()))
-        await self._send(b"".join(part for part in parts if part))
+        await self._client.send(b"".join(part for part in parts if part))
 
     async def _write_stream(self, response: StreamResponse | RelayedResponse) -> None:
-        """Write a stream until it ends.
-
-        When the server stops, a ``StreamResponse`` ends at once; a relayed one gets a moment to finish, or breaks off.
-        """
-        relayed = isinstance(response, RelayedResponse)
-        start: h11.Response | None = None
-        if isinstance(response, StreamResponse):
-            start = response_head(response.status, (("content-type", response.content_type), *response.headers))
-        failure: Orchestr8Error | ClientGone | None = None
-        sending = trio.CancelScope()
-
-        async def begin(status: int, headers: Headers) -> None:
-            nonlocal start
-            start = response_head(status, (*headers, *response.headers))
-            await send(b"")
-
-        async def send(data: bytes) -> None:
-            nonlocal sending
-            await trio.lowlevel.checkpoint_if_cancelled()
-            head = self._http.send(start) if start and self._http.our_state is h11.SEND_RESPONSE else b""
-            body = self._http.send(h11.Data(data=data)) if data else b""
-            with trio.CancelScope(shield=True) as sending:  # a chunk that is cut off would be an error, not an end
-                await self._send((head or b"") + (body or b""))
-            if sending.cancelled_caught:
-                raise ClientGone
-
-        async def notice_leaving() -> None:
-            nonlocal failure
-            try:
-                data = await self._receive()
-            except ClientGone:
-                data = b""
-            except trio.Cancelled:
-                sending.deadline = trio.current_time() + limits.HTTP_CLOSE_SECONDS
-                raise
-            if not data:
-                failure = ClientGone()
-                sending.cancel()
-                scope.cancel()
-            else:
-                self._http.receive_data(data)  # the next request has come early: it is handled after this one
-
-        with self._server.until_stopped(limits.HTTP_CLOSE_SECONDS if relayed else 0.0) as scope:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(notice_leaving)
-                try:
-                    await (
-                        response.run(Relay(begin, send))
-                        if isinstance(response, RelayedResponse)
-                        else response.run(EagerSend(send, self._offer_chunk))
-                    )
-                except (Orchestr8Error, ClientGone) as error:
-                    failure = error
-                nursery.cancel_scope.cancel()
-        if relayed and scope.cancelled_caught:
-            failure = ClientGone()
-        if isinstance(failure, Orchestr8Error) and self._http.our_state is h11.SEND_RESPONSE:
+        """Write a stream until it ends. When the server stops, a relayed one gets a moment to finish."""
+        grace_seconds = limits.HTTP_CLOSE_SECONDS if isinstance(response, RelayedResponse) else 0.0
+        failure = await StreamWriter(self._client, self._http, response).write(self._endless(grace_seconds))
+        if failure is not None:
             await self._write(error_response(failure))
-        elif failure is not None:
-            raise ClientGone  # a response that breaks off must not look complete
-        else:
-            head = self._http.send(start) if start and self._http.our_state is h11.SEND_RESPONSE else b""
-            await self._send((head or b"") + (self._http.send(h11.EndOfMessage()) or b""))
 
-    def _offer_chunk(self, data: bytes) -> bytes | None:
-        """Implement ``EagerSend.offer`` for a response without a length. h11 keeps no count of chunks."""
-        is_chunked = self._http.our_state is h11.SEND_BODY and self._http.their_http_version == b"1.1"
-        if not (data and is_chunked and isinstance(self._stream, TlsStream)):
-            return data
-        try:
-            return None if self._stream.send_now(b"%x\r\n%b\r\n" % (len(data), data)) else b""
-        except _CONNECTION_ERRORS:
-            return b""  # the connection's own task meets the error again
+    def _endless(self, grace_seconds: float = 0.0) -> AbstractContextManager[trio.CancelScope]:
+        """Return the scope of a response that may last until the server stops."""
+        self._scope.deadline = self._idle_at = math.inf
+        return self._server.until_stopped(grace_seconds)
 
     async def _write_socket(self, head: h11.Request, response: SocketResponse) -> None:
         try:
             await serve_socket(
                 head,
                 response,
-                receive=self._receive,
-                send=self._send,
+                receive=self._client.receive,
+                send=self._client.send,
                 leftover=self._http.trailing_data[0],
-                endless=self._server.until_stopped(),
+                endless=self._endless(),
             )
         except BadRequest as error:
             await self.refuse(error)
@@ -331,36 +280,17 @@ class HttpConnection:
             ("upgrade", "SPDY/3.1"),
             ("x-stream-protocol-version", response.subprotocol),
         ]
-        await self._send(self._http.send(h11.InformationalResponse(status_code=101, headers=headers)) or b"")
-        with self._server.until_stopped():
+        await self._client.send(self._http.send(h11.InformationalResponse(status_code=101, headers=headers)) or b"")
+        with self._endless():
             try:
-                await response.run(RawSocket(self._http.trailing_data[0], self._receive, self._send))
+                await response.run(RawSocket(self._http.trailing_data[0], self._client.receive, self._client.send))
             except Orchestr8Error as error:
                 get_logger().info("a stream ended with an error", code=error.code, why=error.message)
-
-    # -- bytes ----------------------------------------------------------------------------------------
-
-    async def _receive(self) -> bytes:
-        try:
-            return bytes(await self._stream.receive_some(_READ_BYTES))
-        except _CONNECTION_ERRORS as error:
-            raise ClientGone from error
-
-    async def _send(self, data: bytes) -> None:
-        try:
-            if isinstance(self._stream, TlsStream):
-                if self._stream.send_now(data):
-                    return
-                data = b""  # the stream sends the rest of it first
-            with trio.fail_after(limits.HTTP_WRITE_SECONDS):
-                await self._stream.send_all(data)
-        except _CONNECTION_ERRORS as error:
-            raise ClientGone from error
 
     async def _drain(self) -> None:
         """Read on for a moment: closing with unread bytes would make the client lose the response."""
         with trio.move_on_after(limits.HTTP_CLOSE_SECONDS):
-            while await self._receive():
+            while await self._client.receive():
                 pass
 
 

@@ -1,0 +1,50 @@
+"""Exchange bytes with one client. Whatever goes wrong with its connection is raised as ClientGone."""
+
+from __future__ import annotations
+
+import ssl
+
+import trio
+
+from orchestr8 import limits
+from orchestr8.master.apiserver.messages import ClientGone
+from orchestr8.rpc.tls import TlsStream
+
+_READ_BYTES = 64 * limits.KIB
+_CONNECTION_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ssl.SSLError, OSError)
+
+
+class ClientStream:
+    """Wrap the stream of a connection. One that ``is_eager`` can take bytes without waiting."""
+
+    __slots__ = ("_stream", "_tls", "is_eager")
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream
+        self._tls = stream if isinstance(stream, TlsStream) else None
+        self.is_eager = self._tls is not None
+
+    async def receive(self) -> bytes:
+        try:
+            return bytes(await self._stream.receive_some(_READ_BYTES))
+        except _CONNECTION_ERRORS as error:
+            raise ClientGone from error
+
+    async def send(self, data: bytes) -> None:
+        try:
+            if self._tls is not None:
+                if self._tls.send_now(data):
+                    return
+                data = b""  # the stream sends the rest of it first
+            with trio.fail_after(limits.HTTP_WRITE_SECONDS):
+                await self._stream.send_all(data)
+        except _CONNECTION_ERRORS as error:
+            raise ClientGone from error
+
+    def send_now(self, data: bytes) -> bool:
+        """Hand ``data`` to an eager stream. Unless it returns True, ``send`` must follow, with b"" at the least."""
+        assert self._tls is not None
+        try:
+            return self._tls.send_now(data)
+        except _CONNECTION_ERRORS:
+            return False  # ``send`` meets the error again

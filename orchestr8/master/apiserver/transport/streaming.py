@@ -1,0 +1,104 @@
+"""Write a response whose length is not known, such as a watch or what another server answers.
+
+While it is written, the connection is also read, so that a client's departure ends the stream at once. Until the first
+byte is written, an error can still become a proper Status.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+
+import h11
+import trio
+
+from orchestr8 import limits
+from orchestr8.errors import Orchestr8Error
+from orchestr8.master.apiserver.messages import ClientGone, EagerSend, Headers, Relay, RelayedResponse, StreamResponse
+from orchestr8.master.apiserver.transport.client_stream import ClientStream
+from orchestr8.master.apiserver.transport.headers import response_head
+
+
+class StreamWriter:
+    """Write one response. Thousands of watches may be open, so it keeps little."""
+
+    __slots__ = ("_client", "_failure", "_head", "_http", "_response", "_sending", "_takes_chunks")
+
+    def __init__(self, client: ClientStream, http: h11.Connection, response: StreamResponse | RelayedResponse) -> None:
+        self._client = client
+        self._http = http
+        self._response = response
+        self._head: tuple[int, Headers] | None = None  # until it is sent
+        self._failure: Orchestr8Error | ClientGone | None = None
+        self._sending: trio.CancelScope | None = None
+        self._takes_chunks = False  # without waiting; not before the head has left
+
+    async def write(self, until_stopped: AbstractContextManager[trio.CancelScope]) -> Orchestr8Error | None:
+        """Write the response until it ends, or return the error that came before its first byte. Raises ClientGone.
+
+        When the server stops, a ``StreamResponse`` ends; a relayed one breaks off.
+        """
+        response = self._response
+        with until_stopped as scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._notice_leaving, scope)
+                try:
+                    if isinstance(response, RelayedResponse):
+                        await response.run(Relay(self._begin, self._send))
+                    else:
+                        self._head = response.status, (("content-type", response.content_type), *response.headers)
+                        await response.run(EagerSend(self._send, self._offer))
+                except (Orchestr8Error, ClientGone) as error:
+                    self._failure = error
+                nursery.cancel_scope.cancel()
+        if isinstance(response, RelayedResponse) and scope.cancelled_caught:
+            raise ClientGone
+        if isinstance(self._failure, Orchestr8Error) and self._http.our_state is h11.SEND_RESPONSE:
+            return self._failure
+        if self._failure is not None:
+            raise ClientGone  # a response that breaks off must not look complete
+        await self._client.send(self._take_head() + (self._http.send(h11.EndOfMessage()) or b""))
+        return None
+
+    def _take_head(self) -> bytes:
+        head, self._head = self._head, None
+        return (self._http.send(response_head(*head)) or b"") if head is not None else b""
+
+    async def _begin(self, status: int, headers: Headers) -> None:
+        self._head = status, (*headers, *self._response.headers)
+        await self._send(b"")
+
+    async def _send(self, data: bytes) -> None:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        head = self._take_head()
+        body = self._http.send(h11.Data(data=data)) if data else b""
+        # A chunk that is cut off would be an error, not an end.
+        self._sending = sending = trio.CancelScope(shield=True)
+        with sending:
+            await self._client.send(head + (body or b""))
+        self._sending = None
+        if sending.cancelled_caught:
+            raise ClientGone
+        self._takes_chunks = self._client.is_eager and self._http.their_http_version == b"1.1"
+
+    def _offer(self, data: bytes) -> bytes | None:
+        """Implement ``EagerSend.offer`` for a response without a length. h11 keeps no count of chunks."""
+        if not (data and self._takes_chunks):
+            return data
+        return None if self._client.send_now(b"%x\r\n%b\r\n" % (len(data), data)) else b""
+
+    async def _notice_leaving(self, scope: trio.CancelScope) -> None:
+        try:
+            data = await self._client.receive()
+        except ClientGone:
+            data = b""
+        except trio.Cancelled:
+            if self._sending is not None:
+                self._sending.deadline = trio.current_time() + limits.HTTP_CLOSE_SECONDS
+            raise
+        if data:
+            self._http.receive_data(data)  # the next request has come early: it is handled after this one
+            return
+        self._failure = ClientGone()
+        if self._sending is not None:
+            self._sending.cancel()
+        scope.cancel()
