@@ -93,7 +93,7 @@ async def maintain_kubernetes_service(
     """Maintain the Service during one term of leadership, until cancelled. Writes only when something changed."""
     settled: tuple[int, list[str]] | None = None  # the revision and the masters for which nothing was to be done
     while True:
-        known, reached = store.members().members, {store.node_id, *store.status().connected}
+        known, reached = store.members().members, {store.node_id, *store.connected}
         masters = [member.address for name, member in known.items() if name in reached]
         view = store.view()
         if settled != (view.revision, masters):

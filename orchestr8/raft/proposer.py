@@ -10,10 +10,9 @@ from __future__ import annotations
 
 import functools
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 import msgspec
 import trio
@@ -33,8 +32,10 @@ from orchestr8.raft.core.messages import take_batch
 from orchestr8.raft.core.proposals import BATCH_BYTES, AppliedEntry, LeadershipLost, Proposal, ProposalOutcome
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.transport import PeerTransport
+from orchestr8.raft.waits import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.rpc.service import RpcPeer
 from orchestr8.store.command import Result, decode_command
+from orchestr8.wakeup import Wakeup
 
 PROPOSE = "raft.propose"
 BARRIER = "raft.barrier"
@@ -44,35 +45,30 @@ _CALLS_IN_FLIGHT = 4
 class LocalProposer:
     """Append commands to the log of this master while it leads."""
 
-    def __init__(self, node_id: str, driver: Driver, transport: PeerTransport) -> None:
+    def __init__(self, node_id: str, driver: Driver, transport: PeerTransport, waits: Waits) -> None:
+        self._waits = waits
         self._node_id = node_id
         self._driver = driver
         self._transport = transport
         self._in_flight = 0
         self.refusal: Callable[[bytes], Result | None] = lambda _command: None  # see write_refusals.py
 
-    async def commit(self, command: bytes) -> tuple[int, Result]:
+    async def commit(self, command: bytes, limit: TimeLimit = NO_LIMIT) -> tuple[int, Result]:
         """Return the index of the entry and the command's result.
 
-        Raise NotLeader (not applied) or OutcomeUnknown (leadership was lost).
+        Raise NotLeader (not applied), OutcomeUnknown (leadership was lost) or trio.TooSlowError.
         """
         if (refusal := self.refusal(command)) is not None:
             return 0, refusal
-        settled = trio.Event()
-        outcomes: list[tuple[ProposalOutcome, int]] = []
-
-        def answer(outcome: ProposalOutcome, position: int) -> None:
-            outcomes.append((outcome, position))
-            settled.set()
-
-        proposal = Proposal(command, answer)
+        settled: Answer[tuple[ProposalOutcome, int]] = Answer()
+        proposal = Proposal(command, lambda outcome, position: settled.set((outcome, position)))
         self._driver.propose(proposal)
         try:
-            await settled.wait()
+            await self._waits.wait(settled, limit)
         finally:
-            if not settled.is_set():
+            if not settled.is_set:
                 self._driver.withdraw([proposal])
-        match outcomes[0]:
+        match settled.value:
             case AppliedEntry(index, results), position:
                 return index, results[position]
             case LeadershipLost(), _:
@@ -80,21 +76,15 @@ class LocalProposer:
             case _:
                 raise NotLeader(f"{self._node_id} does not lead", self._driver.replica.leader)
 
-    async def read_index(self) -> int:
-        """Return the index to apply before a linearizable read. Raise NotLeader."""
-        answered = trio.Event()
-        indexes: list[int | None] = []
-
-        def reader(index: int | None) -> None:
-            indexes.append(index)
-            answered.set()
-
-        self._driver.replica.read(reader)
+    async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
+        """Return the index to apply before a linearizable read. Raise NotLeader or trio.TooSlowError."""
+        answer: Answer[int | None] = Answer()
+        self._driver.replica.read(answer.set)
         self._driver.wake()
-        await answered.wait()
-        if indexes[0] is None:
+        index = await self._waits.wait(answer, limit)
+        if index is None:
             raise NotLeader(f"{self._node_id} does not lead", self._driver.replica.leader)
-        return indexes[0]
+        return index
 
     async def serve_propose(self, peer: RpcPeer, params: Any) -> Any:
         """Commit the commands that another master forwards.
@@ -132,8 +122,9 @@ class LocalProposer:
             if not unsettled:
                 all_settled.set()
 
-        with self.slots(len(commands)):
-            proposals = []
+        proposals = []
+        self.take_slots(len(commands))
+        try:
             for number, command in enumerate(commands):
                 if (refusal := self.refusal(command)) is not None:
                     settle(number, AppliedEntry(0, [refusal]), 0)
@@ -141,28 +132,26 @@ class LocalProposer:
                     proposals.append(Proposal(command, functools.partial(settle, number)))
             if proposals:
                 self._driver.propose_all(proposals)
-            try:
-                if commands:
-                    await all_settled.wait()
-            finally:
-                if unsettled:
-                    self._driver.withdraw(set(proposals))
+            if commands:
+                await all_settled.wait()
+        finally:
+            self.free_slots(len(commands))
+            if unsettled:
+                self._driver.withdraw(set(proposals))
         return answers
 
     async def serve_read_index(self, peer: RpcPeer, _params: Any) -> int:
         self._transport.check_is_member(peer)
         return await self.read_index()
 
-    @contextmanager
-    def slots(self, count: int) -> Iterator[None]:
+    def take_slots(self, count: int) -> None:
         """Reserve ``count`` of the limits.PROPOSALS_IN_FLIGHT slots for writes, or raise TooManyRequests at once."""
         if self._in_flight + count > limits.PROPOSALS_IN_FLIGHT:
             raise TooManyRequests(f"{self._in_flight} writes are under way on {self._node_id}, near its bound")
         self._in_flight += count
-        try:
-            yield
-        finally:
-            self._in_flight -= count
+
+    def free_slots(self, count: int) -> None:
+        self._in_flight -= count
 
 
 class ForwardedCommands(msgspec.Struct, frozen=True):
@@ -175,61 +164,51 @@ class ForwardedCommands(msgspec.Struct, frozen=True):
 ForwardedResults = list[tuple[int, Result] | bool | None]
 
 
-@dataclass(slots=True)
-class _Waiting:
-    """Hold a command and, once it is known, its outcome."""
+class _Waiting(NamedTuple):
+    """Hold a command and where its outcome goes."""
 
     command: bytes
-    settled: trio.Event = field(default_factory=trio.Event)
-    answer: tuple[int, Result] | Orchestr8Error | None = None
-
-    def settle(self, answer: tuple[int, Result] | Orchestr8Error) -> None:
-        self.answer = answer
-        self.settled.set()
-
-
-@dataclass(slots=True)
-class _Barrier:
-    """Hold one question for the read index, which all readers share that came before it was sent."""
-
-    wanted: trio.Event = field(default_factory=trio.Event)
-    settled: trio.Event = field(default_factory=trio.Event)
-    index: int | None = None
+    answer: Answer[tuple[int, Result] | Orchestr8Error]
 
 
 class LeaderForwarder:
     """Send commands and questions to the present leader."""
 
-    def __init__(self, transport: PeerTransport, leader: Callable[[], str | None]) -> None:
+    def __init__(self, transport: PeerTransport, leader: Callable[[], str | None], waits: Waits) -> None:
+        self._waits = waits
         self._transport = transport
         self._leader = leader
         self._queue: deque[_Waiting] = deque()
         self._more = trio.lowlevel.ParkingLot()
         self._asking: dict[trio.CancelScope, str] = {}
-        self._next_barrier = _Barrier()
+        self._readers: list[Answer[int | None]] = []  # who share the next question for the read index
+        self._has_readers = Wakeup()
 
-    async def propose(self, command: bytes) -> tuple[int, Result]:
-        """Return the index and result of a command. Raise Unavailable (not applied) or OutcomeUnknown."""
-        waiting = _Waiting(command)
+    async def propose(self, command: bytes, limit: TimeLimit) -> tuple[int, Result]:
+        """Return the index and result of a command.
+
+        Raise Unavailable (not applied), OutcomeUnknown or trio.TooSlowError.
+        """
+        waiting = _Waiting(command, Answer())
         self._queue.append(waiting)
         self._more.unpark()
-        await waiting.settled.wait()
-        if isinstance(waiting.answer, Orchestr8Error):
-            raise type(waiting.answer)(waiting.answer.message)
-        assert waiting.answer is not None
-        return waiting.answer
+        answer = await self._waits.wait(waiting.answer, limit)
+        if isinstance(answer, Orchestr8Error):
+            raise type(answer)(answer.message)
+        return answer
 
-    async def read_index(self) -> int:
-        """Return the index to apply before a linearizable read. Raise Unavailable.
+    async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
+        """Return the index to apply before a linearizable read. Raise Unavailable or trio.TooSlowError.
 
         A question that is under way will not do: its answer may be older than a write that the reader knows of.
         """
-        barrier = self._next_barrier
-        barrier.wanted.set()
-        await barrier.settled.wait()
-        if barrier.index is None:
+        answer: Answer[int | None] = Answer()
+        self._readers.append(answer)
+        self._has_readers.set()
+        index = await self._waits.wait(answer, limit)
+        if index is None:
             raise Unavailable("no leader has confirmed the read")
-        return barrier.index
+        return index
 
     async def call_leader(self, method: str, params: Any) -> Any:
         """Call one method of the leader. Raise Unavailable or OutcomeUnknown."""
@@ -261,12 +240,13 @@ class LeaderForwarder:
 
     async def _send_barriers(self) -> None:
         while True:
-            await self._next_barrier.wanted.wait()
-            barrier, self._next_barrier = self._next_barrier, _Barrier()
+            await self._has_readers.wait()
+            readers, self._readers, index = self._readers, [], None
             # Whatever fails, the readers ask again until their own deadlines.
             with trio.move_on_after(limits.HTTP_REQUEST_SECONDS), suppress(Orchestr8Error):
-                barrier.index = msgspec.convert(await self.call_leader(BARRIER, None), int)
-            barrier.settled.set()
+                index = msgspec.convert(await self.call_leader(BARRIER, None), int)
+            for reader in readers:
+                reader.set(index)
 
     async def _carry(self) -> None:
         while True:
@@ -284,12 +264,12 @@ class LeaderForwarder:
                 raise RemoteProtocolError(f"raft.propose: {len(answers)} answers to {len(batch)} commands")
         except Orchestr8Error as error:
             for waiting in batch:
-                waiting.settle(error)
+                waiting.answer.set(error)
             return
         for waiting, each in zip(batch, answers, strict=True):
             if isinstance(each, tuple):
-                waiting.settle(each)
+                waiting.answer.set(each)
             elif each is None:
-                waiting.settle(NotLeader("the master that was asked does not lead"))
+                waiting.answer.set(NotLeader("the master that was asked does not lead"))
             else:
-                waiting.settle(OutcomeUnknown("the leader stepped down before the write was confirmed"))
+                waiting.answer.set(OutcomeUnknown("the leader stepped down before the write was confirmed"))

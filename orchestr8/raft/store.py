@@ -1,14 +1,15 @@
 """Offer the replicated store to the rest of a master: propose from any master, read, watch, and work while leading.
 
 A write goes to the leader, in this process or over rpc, and is answered when it is applied here. Whatever happens on
-the way (no leader, a new one, a lost connection) is retried until the caller's deadline; the request id makes that
-safe. At the deadline the caller learns whether its write may still happen (OutcomeUnknown) or will not (Unavailable).
+the way (no leader, a new one, a lost connection) is retried until the caller's time is up (waits.py); the request
+id makes that safe. Then the caller learns whether its write may still happen (OutcomeUnknown) or not (Unavailable).
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -37,6 +38,7 @@ from orchestr8.raft.leadership import Leadership, LeadershipTracker
 from orchestr8.raft.membership.changes import MembershipManager
 from orchestr8.raft.membership.members import MemberChange, Members, RaftSettings, RemoveMember
 from orchestr8.raft.proposer import LocalProposer
+from orchestr8.raft.waits import NO_LIMIT, Answer, TimeLimit, Waits, callers_limit
 from orchestr8.raft.watch import StoreWatch
 from orchestr8.raft.write_refusals import refusal
 from orchestr8.rpc.service import RpcPeer
@@ -45,7 +47,6 @@ from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
 
 CHANGE = "raft.change"
-_ANSWER_SECONDS = 0.05  # reserved before the caller's deadline, so that it gets our answer and not its own timeout
 _RETRY_SECONDS = 0.25  # at the latest; a change of leader or connection is noticed at once
 _TRANSFER_POLL_SECONDS = 0.005
 
@@ -59,7 +60,8 @@ class ReplicatedStore:
         self._transport = transport
         self.auditor = audit.StateAuditor(settings.node_id, driver, transport)
         self.stale_disks = StaleDisks(settings.node_id, driver, transport)
-        self.proposer = LocalProposer(settings.node_id, driver, transport)
+        self._waits = Waits(self._has_leader)
+        self.proposer = LocalProposer(settings.node_id, driver, transport, self._waits)
         self.disk_reserve = DiskReserve(settings.node_id, driver, transport, self.transfer_leadership)
         self.feature_level = feature_level.FeatureLevel(
             settings.node_id, driver, transport, lambda raised: self.proposer.commit(encode_command(raised))
@@ -68,7 +70,7 @@ class ReplicatedStore:
         driver.free_space = self.disk_reserve.free_space
         self._sync_latency = stats.SyncLatency()
         driver.on_sync = self._sync_latency.add
-        self._forwarder = proposer.LeaderForwarder(transport, lambda: driver.replica.leader)
+        self._forwarder = proposer.LeaderForwarder(transport, lambda: driver.replica.leader, self._waits)
         self._changes = MembershipManager(driver, transport, self.transfer_leadership)
         self.write_pauses = WritePauses(
             driver, transport, self._forwarder, lambda: self.proposer.commit(encode_command(Txn("", (), ())))
@@ -91,27 +93,36 @@ class ReplicatedStore:
         limits.PROPOSALS_IN_FLIGHT are under way, Unavailable when nothing happened by the deadline, and OutcomeUnknown
         when it may have. Without a request id nothing is tried twice.
         """
-        command = encode_command(txn)
-        with self.proposer.slots(1):
-            result = await self._until_applied(command, repeatable=bool(txn.request_id))
+        command, limit = encode_command(txn), callers_limit()
+        self.proposer.take_slots(1)
+        try:
+            result = await self._until_applied(command, limit, repeatable=bool(txn.request_id))
+        finally:
+            self.proposer.free_slots(1)
         if result.error:
             raise from_code(result.error, result.message)
         return result
 
-    async def _until_applied(self, command: bytes, *, repeatable: bool) -> Result:
+    async def _until_applied(self, command: bytes, limit: TimeLimit, *, repeatable: bool) -> Result:
         maybe_applied = under_way = False
         paused: Result | None = None
         started = trio.current_time()
-        with _until_deadline():
+        with suppress(trio.TooSlowError):
             while True:
                 under_way, leader = True, self._driver.replica.leader
                 try:
-                    result = await self._attempt(command)
+                    if self._driver.replica.leads:
+                        _, result = await self.proposer.commit(command, limit)
+                    else:
+                        index, result = await self._forwarder.propose(command, limit)
+                        await self._applied(index, limit)
+                    if not result.error:
+                        return result
                     paused = result if write_refusals.is_paused(result) else None
                     waits = trio.current_time() - started < limits.LEVEL_WAIT_SECONDS
                     if paused or (result.error == OlderMasters.code and waits):
                         under_way = False
-                        await self._wait_for_change()  # for the pause to end, or for the feature level to be raised
+                        await self._wait_for_change(limit)  # for the pause to end, or for the feature level to rise
                         continue
                     if not (maybe_applied and write_refusals.was_refused(result)):
                         return result
@@ -126,19 +137,19 @@ class ReplicatedStore:
                     if not maybe_applied:
                         raise
                 under_way = False
-                await self._wait_for_leader_other_than(leader)
+                await self._wait_for_leader_other_than(leader, limit)
         if maybe_applied or under_way:
             raise OutcomeUnknown("the deadline passed before the write was confirmed: read, or repeat the same request")
         if paused:
             return paused
         raise self._without_leader("nothing was done")
 
-    async def _attempt(self, command: bytes) -> Result:
-        if self._driver.replica.leads:
-            return (await self.proposer.commit(command))[1]
-        index, result = await self._forwarder.propose(command)
-        await self._driver.applied.wait(index)
-        return result
+    async def _applied(self, index: int, limit: TimeLimit) -> None:
+        """Wait until the entry at ``index`` is applied here. Raise trio.TooSlowError."""
+        if self._driver.applied.reached < index:
+            applied = Answer[None]()
+            self._driver.applied.call_at(index, partial(applied.set, None))
+            await self._waits.wait(applied, limit)
 
     # -- reading -----------------------------------------------------------------------------------------------
     def view(self) -> View:
@@ -162,22 +173,19 @@ class ReplicatedStore:
 
         Return the revision reached. Raise Unavailable when no leader confirmed it by the caller's deadline.
         """
-        with _until_deadline():
+        limit, replica = callers_limit(), self._driver.replica
+        try:
             while True:
-                leader = self._driver.replica.leader
+                leader = replica.leader
                 try:
-                    index = await self._safe_index()
+                    index = await (self.proposer if leader == replica.me else self._forwarder).read_index(limit)
                 except Unavailable:
-                    await self._wait_for_leader_other_than(leader)
+                    await self._wait_for_leader_other_than(leader, limit)
                     continue
-                await self._driver.applied.wait(index)
-                return self.revision
-        raise self._without_leader("what this master has may be old: ask for that with --stale")
-
-    async def _safe_index(self) -> int:
-        if self._driver.replica.leads:
-            return await self.proposer.read_index()
-        return await self._forwarder.read_index()
+                await self._applied(index, limit)
+                return replica.state.revision
+        except trio.TooSlowError:
+            raise self._without_leader("what this master has may be old: ask for that with --stale") from None
 
     @asynccontextmanager
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[StoreWatch]:
@@ -225,6 +233,11 @@ class ReplicatedStore:
         return not driver.replica.leads
 
     # -- members -----------------------------------------------------------------------------------------------
+    @property
+    def connected(self) -> Collection[str]:
+        """Return the names of the other masters that this one is connected to."""
+        return self._driver.replica.connected
+
     def members(self) -> Members:
         """Return the members that the newest entry of the local log names."""
         return self._driver.replica.members
@@ -237,7 +250,7 @@ class ReplicatedStore:
         members then. Every change may be made twice, so one whose answer was lost is retried.
         """
         maybe_made = False
-        with _until_deadline():
+        with trio.move_on_at(callers_limit().patient_until):
             while True:
                 leader = self._driver.replica.leader
                 if maybe_made and isinstance(change, RemoveMember) and change.name not in self.members().members:
@@ -255,7 +268,7 @@ class ReplicatedStore:
                     if maybe_made and isinstance(change, RemoveMember):
                         return self.members()
                     raise
-                await self._wait_for_leader_other_than(leader)
+                await self._wait_for_leader_other_than(leader, NO_LIMIT)
         if maybe_made:
             raise OutcomeUnknown("the deadline passed before the change was confirmed: list the masters")
         raise self._without_leader("the masters are as they were")
@@ -283,6 +296,7 @@ class ReplicatedStore:
     async def run(self) -> None:
         self._driver.on_change = self._notice_change
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._waits.run)
             nursery.start_soon(self._tenures.run)
             nursery.start_soon(self._forwarder.run)
             nursery.start_soon(self._changes.run)
@@ -325,21 +339,17 @@ class ReplicatedStore:
         heard = {peer for peer, at in self._driver.replica.last_heard_at.items() if at >= since}
         return no_leader_error(self._settings.node_id, self._driver.replica.members.voters, heard, consequence)
 
-    async def _wait_for_leader_other_than(self, leader: str | None) -> None:
-        """Wait a moment before the next attempt, unless there is a new leader already."""
+    def _has_leader(self) -> bool:
+        """Tell whether this master leads, or has heard its leader a moment ago."""
+        replica, silent_seconds = self._driver.replica, self.last_contact_seconds
+        is_heard = silent_seconds is not None and silent_seconds < limits.LEADER_FALLBACK_SECONDS
+        return replica.leads or (replica.leader is not None and is_heard)
+
+    async def _wait_for_leader_other_than(self, leader: str | None, limit: TimeLimit) -> None:
+        """Wait a moment before the next attempt, unless there is a new leader already. Raise trio.TooSlowError."""
         if self._driver.replica.leader in (None, leader):
-            await self._wait_for_change()
+            await self._wait_for_change(limit)
 
-    async def _wait_for_change(self) -> None:
-        with trio.move_on_after(_RETRY_SECONDS):
+    async def _wait_for_change(self, limit: TimeLimit) -> None:
+        with trio.fail_at(limit.patient_until), trio.move_on_after(_RETRY_SECONDS):
             await self._driver.changed.wait()
-
-
-def _until_deadline() -> trio.CancelScope:
-    """Return a scope that ends a little before the caller's own.
-
-    So the caller gets an answer and not a timeout.
-    """
-    seconds = trio.current_effective_deadline() - trio.current_time()
-    seconds = min(seconds, limits.RPC_CALL_SECONDS_MAX)
-    return trio.move_on_after(max(0.0, seconds - min(_ANSWER_SECONDS, seconds / 10)))

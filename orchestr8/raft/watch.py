@@ -41,19 +41,23 @@ class IndexWaiters:
     def __init__(self, reached: int) -> None:
         self.reached = reached
         self._order = count()
-        self._waiting: list[tuple[int, int, trio.Event]] = []
+        self._waiting: list[tuple[int, int, Callable[[], None]]] = []
 
     async def wait(self, number: int) -> None:
         if self.reached >= number:
             return
         event = trio.Event()
-        heapq.heappush(self._waiting, (number, next(self._order), event))
+        self.call_at(number, event.set)
         await event.wait()
+
+    def call_at(self, number: int, wake: Callable[[], None]) -> None:
+        """Call ``wake`` when ``number``, which has not been reached yet, is reached."""
+        heapq.heappush(self._waiting, (number, next(self._order), wake))
 
     def advance(self, number: int) -> None:
         self.reached = number
         while self._waiting and self._waiting[0][0] <= number:
-            heapq.heappop(self._waiting)[2].set()
+            heapq.heappop(self._waiting)[2]()
 
 
 class _Bell:

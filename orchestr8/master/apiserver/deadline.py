@@ -1,7 +1,8 @@
 """Bound the time that one request may take, and extend it while an external server is asked.
 
-A request is answered within a few seconds, because everything it waits for belongs to the cluster. A webhook has a
-timeout of its own, which users set: the request's deadline moves by the time that the webhook takes.
+A request has a minute, as in Kubernetes: a small host can be busy for long. Without a leader it is refused after a few
+seconds already, so that its client can ask another master. A webhook has a timeout of its own, which users set: the
+request's deadline moves by the time that the webhook takes.
 """
 
 from __future__ import annotations
@@ -9,23 +10,36 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from types import TracebackType
 
 import trio
+
+from orchestr8 import limits
+from orchestr8.raft.waits import patience_seconds
+
+REQUEST_SECONDS = 60
 
 _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None)
 
 
-@contextmanager
-def request_deadline(seconds: float) -> Iterator[None]:
-    """Bound one request like trio.fail_after. Raises trio.TooSlowError."""
-    with trio.CancelScope(relative_deadline=seconds) as scope:
-        token = _scope.set(scope)
-        try:
-            yield
-        finally:
-            _scope.reset(token)
-    if scope.cancelled_caught:
-        raise trio.TooSlowError
+class RequestDeadline:
+    """Bound one request like trio.fail_after: the block raises trio.TooSlowError."""
+
+    __slots__ = ("_patience", "_scope", "_token")
+
+    def __enter__(self) -> None:
+        self._scope = trio.CancelScope(relative_deadline=REQUEST_SECONDS).__enter__()
+        self._token = _scope.set(self._scope)
+        self._patience = patience_seconds.set(limits.HTTP_REQUEST_SECONDS)
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        patience_seconds.reset(self._patience)
+        _scope.reset(self._token)
+        self._scope.__exit__(kind, error, trace)
+        if self._scope.cancelled_caught:
+            raise trio.TooSlowError from None
 
 
 @contextmanager

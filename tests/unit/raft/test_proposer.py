@@ -7,6 +7,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from orchestr8.errors import OutcomeUnknown, Unavailable
 from orchestr8.raft.proposer import LeaderForwarder
+from orchestr8.raft.waits import Waits
 
 
 class SlowLeader:
@@ -28,7 +29,7 @@ class SlowLeader:
 
 
 async def _one_reader_then_thirty(leader, nursery):
-    forwarder, indexes = LeaderForwarder(leader, lambda: "m1"), []
+    forwarder, indexes = LeaderForwarder(leader, lambda: "m1", Waits(lambda: True)), []
     nursery.start_soon(forwarder.run)
 
     async def read():

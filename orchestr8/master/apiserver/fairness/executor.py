@@ -16,7 +16,6 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import TooManyRequests
-from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.fairness.queues import FairQueues, QueuedRequest, RequestFlow
 
 T = TypeVar("T")
@@ -43,10 +42,13 @@ class FairExecutor:
         _current.set((self, flow))
         request = QueuedRequest(flow)
         try:
-            with self._queues.count_request(flow.user):
+            self._queues.arrive(flow.user)
+            try:
                 if refusable and not self._queues.may_run(request, self._rounds.count):
                     await self._begin(request)
                 return await self.run_steps(request, work)
+            finally:
+                self._queues.leave(flow.user)
         finally:
             work.close()
 
@@ -65,7 +67,8 @@ class FairExecutor:
                 return result
             finally:
                 self._queues.finish_step(request, self._processor_seconds() - started)
-                self._wake_dispatched()
+                if self._queues.has_waiting:
+                    self._wake_dispatched()
             outcome = yield waits_for
 
     def charge(self, flow: RequestFlow, seconds: float) -> None:
@@ -73,7 +76,7 @@ class FairExecutor:
 
     async def _begin(self, request: QueuedRequest) -> None:
         """Wait for a new request's first step. Raises TooManyRequests when that takes too long."""
-        with extend_deadline(limits.HTTP_QUEUE_SECONDS), trio.move_on_after(limits.HTTP_QUEUE_SECONDS) as scope:
+        with trio.move_on_after(limits.HTTP_QUEUE_SECONDS) as scope:
             await self._wait(request, new=True)
         if scope.cancelled_caught:
             raise TooManyRequests("this master has too much to do for others: try again")

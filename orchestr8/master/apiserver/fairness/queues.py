@@ -13,9 +13,8 @@ begun before new ones. Only new requests can be refused.
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections import deque
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Generic, TypeVar
@@ -113,7 +112,7 @@ class FairQueues:
     """Hold the queues of one master. ``round_`` numbers the rounds of trio's loop."""
 
     def __init__(self) -> None:
-        self._under_way: Counter[str] = Counter()
+        self._under_way: dict[str, int] = {}
         self._queues = {level: _Queue() for level in PriorityLevel}
         self._shares: _Shares[PriorityLevel] = _Shares()
         self._waiting = 0  # requests in all queues
@@ -122,22 +121,24 @@ class FairQueues:
         self._dispatched = 0  # requests that will run a step in the next round, or still in this one
         self._dispatched_seconds = 0.0  # the estimated cost of their steps
 
-    @contextmanager
-    def count_request(self, user: str) -> Iterator[None]:
-        """Count a request from its arrival until it is answered. Raises TooManyRequests.
+    @property
+    def has_waiting(self) -> bool:
+        return bool(self._waiting)
+
+    def arrive(self, user: str) -> None:
+        """Count a request until ``leave`` is called for it. Raises TooManyRequests.
 
         A user over the limit is refused at once: its other requests may be waiting for the refused one, as when a
         webhook sends requests to this master.
         """
-        if self._under_way[user] >= limits.HTTP_REQUESTS_PER_USER:
+        under_way = self._under_way.get(user, 0)
+        if under_way >= limits.HTTP_REQUESTS_PER_USER:
             raise _too_many(user, f"{limits.HTTP_REQUESTS_PER_USER} requests under way")
-        self._under_way[user] += 1
-        try:
-            yield
-        finally:
-            self._under_way[user] -= 1
-            if not self._under_way[user]:
-                del self._under_way[user]
+        self._under_way[user] = under_way + 1
+
+    def leave(self, user: str) -> None:
+        if under_way := self._under_way.pop(user) - 1:
+            self._under_way[user] = under_way
 
     def may_run(self, request: QueuedRequest, round_: int) -> bool:
         """Return whether the request may run a step now. If not, one that was dispatched asks again next round."""

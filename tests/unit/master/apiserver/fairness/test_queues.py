@@ -176,10 +176,9 @@ def test_only_new_requests_are_refused_and_only_those_of_who_sends_too_many() ->
 def test_requests_under_way_are_bounded_for_each_user(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_REQUESTS_PER_USER", 1)
     lanes = FairQueues()
-    with lanes.count_request("alice"):
-        with pytest.raises(TooManyRequests), lanes.count_request("alice"):
-            pass
-        with lanes.count_request("bob"):
-            pass
-    with lanes.count_request("alice"):
-        pass
+    lanes.arrive("alice")
+    with pytest.raises(TooManyRequests):
+        lanes.arrive("alice")
+    lanes.arrive("bob")
+    lanes.leave("alice")
+    lanes.arrive("alice")
