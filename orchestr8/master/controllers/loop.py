@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 import trio
 
+from orchestr8 import limits
 from orchestr8.clock import Clock
 from orchestr8.errors import (
     AlreadyExists,
@@ -82,7 +83,7 @@ async def run_controllers(
     """Run all controllers during one term of leadership, until cancelled."""
     settings = settings or ControllerSettings()
     detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
-    await run(controllers(settings, names, detector), leadership, store, clock, names, admit)
+    await run(controllers(settings, names, detector), leadership, store, clock, names, admit, settings.eviction_seconds)
 
 
 async def run(
@@ -92,11 +93,12 @@ async def run(
     clock: Clock,
     names: NameGenerator,
     admit: AdmitTransaction | None = None,
+    eviction_seconds: int = limits.EVICTION_SECONDS,
 ) -> None:
     """Run these controllers until cancelled."""
     async with trio.open_nursery() as nursery:
         note_sender, note_receiver = trio.open_memory_channel[tuple[str, PlannedEvent]](_NOTES_WAITING)
-        context = _Context(leadership, store, clock, names, note_sender, admit or _as_it_is)
+        context = _Context(leadership, store, clock, names, note_sender, admit or _as_it_is, eviction_seconds)
         workers = [_Worker(controller, context) for controller in which]
         for worker in workers:
             nursery.start_soon(worker.run)
@@ -152,6 +154,7 @@ class _Context:
         names: NameGenerator,
         notes: trio.MemorySendChannel[tuple[str, PlannedEvent]],
         admit: AdmitTransaction,
+        eviction_seconds: int,
     ) -> None:
         self._leadership = leadership
         self._notes = notes
@@ -159,6 +162,7 @@ class _Context:
         self.clock = clock
         self.names = names
         self.admit = admit
+        self.eviction_seconds = eviction_seconds
 
     def now(self) -> Moment:
         return Moment(self.clock.now(), self.clock.monotonic_seconds())
@@ -226,7 +230,7 @@ class _Worker:
                 break
             try:
                 plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
-                txns = transactions(view, key, plan, now.wall, self._context.names)
+                txns = transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
             except Exception as error:  # noqa: BLE001 - see the head of this file
                 self._record_error(view, key, now, error)
                 continue
