@@ -20,6 +20,8 @@ from orchestr8.api.custom.kind import CustomKind
 from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, Unauthenticated
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.aggregation import requests as aggregated
+from orchestr8.master.apiserver.aggregation.handler import Aggregator
 from orchestr8.master.apiserver.authentication import authenticate, impersonate
 from orchestr8.master.apiserver.deadline import REQUEST_SECONDS, RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
@@ -47,7 +49,6 @@ from orchestr8.master.apiserver.routes import (
 from orchestr8.master.apiserver.stale import accepts_stale, with_headers, with_staleness
 from orchestr8.master.apiserver.statuses import NO_SUBJECT, error_response
 from orchestr8.master.apiserver.verbs import certificates, computed, lists, reviews
-from orchestr8.master.apiserver.verbs.computed import api_services
 from orchestr8.master.apiserver.verbs.objects import ObjectHandler
 from orchestr8.master.apiserver.verbs.options import is_dry_run, warning_headers
 from orchestr8.master.apiserver.verbs.proxy.handler import ProxyHandler
@@ -75,6 +76,7 @@ class ApiHandler:
         self._subresources = SubresourceHandler(deps, self._objects)
         self._watches = WatchHandler(deps)
         self._catalog = KindCatalog()
+        self._aggregator = Aggregator(deps, self._catalog)
         self._tokens = TokenHandler(deps)
         self._proxy = ProxyHandler(deps)
         self._executor = FairExecutor(deps.clock.processor_seconds)
@@ -93,9 +95,12 @@ class ApiHandler:
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
                 request = msgspec.structs.replace(request, identity=identity)
-                target = await self._target(request.path)
+                is_aggregated = self._aggregator.concerns(request)
+                target = None if is_aggregated else await self._target(request.path)
                 flow = classify(request, target, self._deps.store.view())
-                if target is None:
+                if is_aggregated:
+                    response = await self._executor.run(flow, self._aggregated(request))
+                elif target is None:
                     response = await self._executor.run(flow, self._paths.answer(request, identity))
                 else:
                     # When another master stops, all its watches come here at once: none of them may be refused.
@@ -148,8 +153,6 @@ class ApiHandler:
         authorization.check(identity, _attributes(target, verb, request), self._deps.store.view())
         if target.kind.group == METRICS:
             return await computed.metrics(self._deps, target, request)
-        if target.kind.computed:
-            return api_services(self._deps, target, request, verb, self._catalog.served(self._deps.store.view()))
         if not target.kind.stored:
             tables.check_no_table_required(request)
         if target.kind.kind == "TokenReview":
@@ -172,19 +175,26 @@ class ApiHandler:
         self._stream_limiter.check(identity)
         if target.subresource in (*_CONNECTING, PROXY):
             await self._objects.admission(target, identity, dry_run=False).connect(request)
-        response = self._stream_limiter.count_while_open(identity, await self._verb(request, target, verb))
+        return self._as_stream(request, _attributes(target, verb, request), await self._verb(request, target, verb))
+
+    async def _aggregated(self, request: Request) -> AnyResponse:
+        return self._as_stream(request, aggregated.attributes(request), await self._aggregator.answer(request))
+
+    def _as_stream(self, request: Request, needed: Attributes, response: AnyResponse) -> AnyResponse:
+        """Count the response's stream while it is open, and end it when its client has lost the right to it."""
         return self._reauthorizer.end_when_refused(
-            response, partial(self._check_again, request, target, verb, self._deps.clock.now())
+            self._stream_limiter.count_while_open(request.identity, response),
+            partial(self._check_again, request, needed, self._deps.clock.now()),
         )
 
-    def _check_again(self, request: Request, target: ResourceTarget, verb: str, since: dt.datetime) -> None:
+    def _check_again(self, request: Request, needed: Attributes, since: dt.datetime) -> None:
         """Raise unless the client that opened a stream at ``since`` would be allowed to open it now.
 
         It does not matter that its token has expired in the meantime.
         """
         deps, view = self._deps, self._deps.store.view()
         identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master)
-        authorization.check(impersonate(identity, request.headers, view), _attributes(target, verb, request), view)
+        authorization.check(impersonate(identity, request.headers, view), needed, view)
 
     async def _verb(self, request: Request, target: ResourceTarget, verb: str) -> AnyResponse:
         match target.subresource, verb:
