@@ -36,7 +36,7 @@ from orchestr8.names import NameGenerator
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
 
-COMPONENT = "scheduler"
+COMPONENT = "default-scheduler"
 NO_STEP = TransactionStep((), ())
 
 
@@ -186,11 +186,12 @@ def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
             writes.append(put(chosen))
             free = (each for each in view.list(PersistentVolume) if each.metadata.name not in reserved.volumes)
             free_volume = rules.smallest_match(free, claim, node)
+            storage_class = view.get(StorageClass, "", class_of(claim) or "")
             if free_volume is not None:
                 reserved.volumes.add(free_volume.metadata.name)
                 compares.append(unchanged(free_volume))
                 writes.append(put(_taken(free_volume, claim)))
-            elif not rules.is_local(view.get(StorageClass, "", class_of(claim) or "")):
+            elif not (rules.is_local(storage_class) or rules.has_external_provisioner(storage_class)):
                 return None  # another pod of this round has taken what this one counted on
         reserved.claims[key] = node_name
     return TransactionStep(tuple(compares), tuple(writes))

@@ -40,10 +40,12 @@ class UnboundClaim(msgspec.Struct, frozen=True):
 
     ``existing_volumes``: for each free volume that would do, the terms of the nodes that reach it (None: every node).
     ``new_volume_bytes``: the size of a new one on the pod's node (0: none can be made), where ``topologies`` allow it.
+    ``is_provisioned_externally``: another program makes one there, which takes nothing of the node's disk for volumes.
     """
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
     new_volume_bytes: int = 0
+    is_provisioned_externally: bool = False
     topologies: tuple[TopologySelectorTerm, ...] = ()
 
 

@@ -149,6 +149,7 @@ class VolumeIndex:
         return UnboundClaim(
             existing_volumes=tuple(map(rules.node_terms, free)),
             new_volume_bytes=rules.requested_bytes(claim) if makes else 0,
+            is_provisioned_externally=rules.has_external_provisioner(chosen),
             topologies=chosen.allowed_topologies if chosen is not None else (),
         )
 
@@ -298,7 +299,7 @@ def _has_existing(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
 
 
 def _may_make(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
-    return unbound_claim.new_volume_bytes > 0 and (
+    return (unbound_claim.new_volume_bytes > 0 or unbound_claim.is_provisioned_externally) and (
         not unbound_claim.topologies or any(_is_in(term, node) for term in unbound_claim.topologies)
     )
 
