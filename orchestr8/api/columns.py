@@ -80,7 +80,7 @@ TEMPLATE = (
     Column("Images", "Images of the containers in the template.", priority=1),
     Column("Selector", "Labels by which pods are found.", priority=1),
 )
-CREATED_AT = Column("Created At", "When the object was made.", format="date-time")
+CREATED_AT = Column("Created At", "When the object was made.", "date")
 
 
 def name_and_age(obj: Object, now: dt.datetime) -> list[Cell]:

@@ -12,20 +12,31 @@ from functools import lru_cache
 from typing import Any
 
 from orchestr8.api import api_services, config, events
-from orchestr8.api.access import certificates, rbac, reviews
+from orchestr8.api.access import certificates, pod_certificates, rbac, reviews, trust_bundles
 from orchestr8.api.admission import policy_rules, webhooks
-from orchestr8.api.cluster import limit_range, metrics, node, priority, resource_quota, runtime_class, settings
+from orchestr8.api.cluster import (
+    flow_control_rules,
+    limit_range,
+    metrics,
+    node,
+    priority,
+    resource_quota,
+    runtime_class,
+    settings,
+    storage_migration,
+)
 from orchestr8.api.custom import definition_rules
 from orchestr8.api.custom.object import CustomObject, is_custom, kind_name
+from orchestr8.api.devices import claim_rules, slice_rules
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.images import loaded_image
 from orchestr8.api.kind import Kind
 from orchestr8.api.meta import DeleteOptions, Object
-from orchestr8.api.network import endpoints, ingress, policy, service_rules
+from orchestr8.api.network import endpoints, ingress, ip_addresses, policy, service_rules
 from orchestr8.api.network.policy import PeerSet
 from orchestr8.api.pods import pod_rules
 from orchestr8.api.selectors import FieldTerm, matches_fields
-from orchestr8.api.storage import volume_kinds
+from orchestr8.api.storage import attachment, csi, volume_kinds
 from orchestr8.api.workloads import (
     autoscaling_rules,
     autoscaling_v1,
@@ -53,11 +64,20 @@ KINDS: tuple[Kind, ...] = (
     *endpoints.KINDS,
     *policy.KINDS,
     *ingress.KINDS,
+    *ip_addresses.KINDS,
     *volume_kinds.KINDS,
+    *csi.KINDS,
+    *attachment.KINDS,
+    *slice_rules.KINDS,
+    *claim_rules.KINDS,
     *node.KINDS,
     *priority.KINDS,
     *runtime_class.KINDS,
     *certificates.KINDS,
+    *trust_bundles.KINDS,
+    *pod_certificates.KINDS,
+    *flow_control_rules.KINDS,
+    *storage_migration.KINDS,
     *settings.KINDS,
     *loaded_image.KINDS,
     *metrics.KINDS,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache
 
 from orchestr8.api import kinds, meta
+from orchestr8.api.cluster.storage_migration import GroupResource
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.kind import Kind
@@ -34,7 +35,7 @@ _SPELLED = {
 @cache
 def name_of(cls: type[ApiStruct]) -> str:
     module = cls.__module__.rpartition(".")[2]
-    if module == "meta" and cls not in (meta.ObjectReference, meta.LocalObjectReference):
+    if cls is GroupResource or (module == "meta" and cls not in (meta.ObjectReference, meta.LocalObjectReference)):
         home = _META
     else:
         group, version = _owners().get(cls, ("", "v1"))

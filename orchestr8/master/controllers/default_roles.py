@@ -30,7 +30,9 @@ WRITE = ("create", "delete", "deletecollection", "patch", "update")
 
 _RIGHTS = ("Role", "RoleBinding")
 _SECRET = ("Secret",)
-_NOT_EDITED = (*_RIGHTS, "ControllerRevision", "Endpoints", "EndpointSlice", "LimitRange", "ResourceQuota")
+# A signer believes what a PodCertificateRequest says of its pod, so whoever could write one could be any pod.
+_WRITTEN_BY_SYSTEM = ("ControllerRevision", "CSIStorageCapacity", "Endpoints", "EndpointSlice", "PodCertificateRequest")
+_NOT_EDITED = (*_RIGHTS, *_WRITTEN_BY_SYSTEM, "LimitRange", "ResourceQuota")
 # Subresources: what leads into a pod is not for those who only look, what the system says not for those who edit.
 _ENTERED = ("attach", "exec", "portforward", "proxy")
 _SYSTEMS = ("binding", "finalize", "log", "status")
@@ -41,6 +43,7 @@ _VIEW, _EDIT, _ADMIN = (f"{rbac.AGGREGATE_TO}{role}" for role in ("view", "edit"
 _HEALTH = ("/healthz", "/livez", "/readyz")
 _VERSION = ("/version", "/version/")
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
+_DEVICES = "resource.k8s.io"
 _EVERYTHING = (
     PolicyRule(api_groups=("*",), resources=("*",), verbs=("*",)),
     PolicyRule(non_resource_urls=("*",), verbs=("*",)),
@@ -188,6 +191,7 @@ _ROLES = (
         "system:discovery", _get("/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*", *_HEALTH, *_VERSION)
     ),
     _role("system:service-account-issuer-discovery", _get("/.well-known/openid-configuration", "/openid/v1/jwks")),
+    _role("system:cluster-trust-bundle-discovery", _on("clustertrustbundles", *READ, group=CERTIFICATES)),
     _role("system:public-info-viewer", _get(*_HEALTH, *_VERSION)),
     # nodes, beside what is their own: master/apiserver/authorization.py
     _role(
@@ -214,14 +218,31 @@ _ROLES = (
         _TELL,
     ),
     _role(
+        "system:volume-scheduler",
+        _on("persistentvolumeclaims persistentvolumes", *READ, "patch", "update"),
+        _on("storageclasses", *READ, group="storage.k8s.io"),
+    ),
+    _role(
         "system:kube-scheduler",
-        _on("nodes persistentvolumeclaims persistentvolumes replicationcontrollers services", *READ),
+        _on("namespaces nodes persistentvolumeclaims persistentvolumes replicationcontrollers services", *READ),
         _on("pods", *READ, "delete"),
+        _on("pods/finalizers", "update"),
         _on("pods/binding", "create"),
         _on("pods/status", "patch", "update"),
         _on("replicasets statefulsets", *READ, group="apps"),
         _on("poddisruptionbudgets", *READ, group="policy"),
+        _on("csidrivers csinodes csistoragecapacities volumeattachments", *READ, group="storage.k8s.io"),
+        _on("deviceclasses devicetaintrules resourceslices", *READ, group=_DEVICES),
+        _on("resourceclaims resourceclaims/status", *READ, "patch", "update", group=_DEVICES),
         _on("leases", "create", group="coordination.k8s.io"),
+        PolicyRule(
+            api_groups=("coordination.k8s.io",),
+            resources=("leases",),
+            resource_names=("kube-scheduler",),
+            verbs=(*READ, "update"),
+        ),
+        _on("tokenreviews", "create", group=_AUTHENTICATION),
+        _on("subjectaccessreviews", "create", group=_AUTHORIZATION),
         _TELL,
     ),
 )
@@ -240,6 +261,7 @@ _BINDINGS = (
     _binding("cluster-admin", "system:masters"),
     _binding("orchestr8:viewer", "orchestr8:viewers"),
     _binding("system:basic-user", "system:authenticated"),
+    _binding("system:cluster-trust-bundle-discovery", "system:serviceaccounts"),
     _binding("system:discovery", "system:authenticated"),
     _binding("system:monitoring", "system:monitoring"),
     _binding("system:node", "system:nodes"),

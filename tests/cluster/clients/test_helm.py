@@ -28,6 +28,7 @@ _IN_NO_CHART = {
     "Event",
     "Lease",
     "LoadedImage",
+    "PodCertificateRequest",
     "Node",
 }
 _MAGNUM = Package("magnum-cluster-api", "0.38.2", "7e32ff3a607e58edacb22edad2e3f61805b892fc73038bdea43eccb498b85875")

@@ -9,12 +9,15 @@ import msgspec
 import pytest
 
 from orchestr8.api import kinds
+from orchestr8.api.cluster import flow_control
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.custom.definition import JSONSchemaProps
+from orchestr8.api.devices import claims
 from orchestr8.api.events import EventSource, EventsV1Event
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.shape import Shape, fields_of, reachable
+from orchestr8.api.storage import csi
 from orchestr8.api.workloads import autoscaling
 from orchestr8.api.workloads.replicas import Scale
 
@@ -39,6 +42,12 @@ CLIENT_NAMES = {
     "Subject": "RbacV1Subject",
     "TokenRequest": "AuthenticationV1TokenRequest",
 }
+# The same name in another group.
+CLIENT_NAMES_BY_CLASS: dict[type[ApiStruct], str] = {
+    claims.ResourceClaim: "ResourceV1ResourceClaim",
+    csi.TokenRequest: "StorageV1TokenRequest",
+    flow_control.Subject: "FlowcontrolV1Subject",
+}
 CLIENT_SCALARS = {
     "string": "str",
     "integer": "int",
@@ -53,7 +62,7 @@ CLIENT_SCALARS = {
 def client_model(cls: type[ApiStruct]) -> Any:
     models = importlib.import_module("kubernetes.client.models")
     version = "V2" if cls.__module__ == autoscaling.__name__ else "V1"
-    return getattr(models, CLIENT_NAMES.get(cls.__name__, f"{version}{cls.__name__}"))
+    return getattr(models, CLIENT_NAMES_BY_CLASS.get(cls) or CLIENT_NAMES.get(cls.__name__, f"{version}{cls.__name__}"))
 
 
 @pytest.mark.parametrize("cls", [*_THEIRS, EventsV1Event], ids=lambda cls: cls.__name__)

@@ -44,6 +44,14 @@ POLICY = {
     "validations": [{"expression": "object.spec.replicas <= variables.most", "messageExpression": "'too many'"}],
     "auditAnnotations": [{"key": "a", "valueExpression": "string(object.spec.replicas)"}],
 }
+DRIVER = "driver.example.com"
+DEVICES = {
+    "devices": {
+        "requests": [{"name": "a", "exactly": {"deviceClassName": "gpu"}}],
+        "constraints": [{"requests": ["a"], "matchAttribute": "example.com/model"}],
+        "config": [{"opaque": {"driver": DRIVER, "parameters": {"fast": True}}}],
+    }
+}
 GOOD: dict[str, dict[str, Any]] = {
     "APIService": {"metadata": {"name": "v1.apps"}},
     "ValidatingAdmissionPolicy": {"metadata": {"name": "a"}, "spec": POLICY},
@@ -288,6 +296,74 @@ GOOD: dict[str, dict[str, Any]] = {
         "spec": {"request": "eA==", "signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]},
     },
     "TokenReview": {"spec": {"token": "a.b.c"}},
+    "CSIDriver": {"metadata": {"name": DRIVER}, "spec": {"tokenRequests": [{"audience": "a"}]}},
+    "CSINode": {
+        "metadata": {"name": "w1"},
+        "spec": {"drivers": [{"name": DRIVER, "nodeID": "1", "topologyKeys": ["a"]}]},
+    },
+    "CSIStorageCapacity": {"metadata": META, "storageClassName": "fast", "capacity": "1Gi", "nodeTopology": {}},
+    "VolumeAttachment": {
+        "metadata": {"name": "a"},
+        "spec": {"attacher": DRIVER, "nodeName": "w1", "source": {"persistentVolumeName": "a"}},
+    },
+    "VolumeAttributesClass": {"metadata": {"name": "a"}, "driverName": DRIVER, "parameters": {"iops": "500"}},
+    "IPAddress": {
+        "metadata": {"name": "192.0.2.1"},
+        "spec": {"parentRef": {"group": "example.com", "resource": "gates", "namespace": "default", "name": "a"}},
+    },
+    "ServiceCIDR": {"metadata": {"name": "a"}, "spec": {"cidrs": ["192.0.2.0/24"]}},
+    "FlowSchema": {
+        "metadata": {"name": "a"},
+        "spec": {
+            "priorityLevelConfiguration": {"name": "a"},
+            "distinguisherMethod": {"type": "ByUser"},
+            "rules": [
+                {
+                    "subjects": [{"kind": "User", "user": {"name": "vera"}}],
+                    "resourceRules": [{**RULE, "namespaces": ["*"]}],
+                    "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["/healthz/*"]}],
+                }
+            ],
+        },
+    },
+    "PriorityLevelConfiguration": {
+        "metadata": {"name": "a"},
+        "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Queue", "queuing": {}}}},
+    },
+    "DeviceClass": {
+        "metadata": {"name": "gpu"},
+        "spec": {"selectors": [{"cel": {"expression": f"device.driver == '{DRIVER}'"}}]},
+    },
+    "ResourceClaim": {"metadata": META, "spec": DEVICES},
+    "ResourceClaimTemplate": {"metadata": META, "spec": {"metadata": {"labels": {"a": "b"}}, "spec": DEVICES}},
+    "ResourceSlice": {
+        "metadata": {"name": "a"},
+        "spec": {
+            "driver": DRIVER,
+            "nodeName": "w1",
+            "pool": {"name": "w1", "generation": 0, "resourceSliceCount": 1},
+            "devices": [{"name": "a", "attributes": {"slot": {"int": 0}}, "capacity": {"memory": {"value": "1Gi"}}}],
+        },
+    },
+    "DeviceTaintRule": {
+        "metadata": {"name": "a"},
+        "spec": {"deviceSelector": {"driver": DRIVER}, "taint": {"key": "a", "effect": "NoSchedule"}},
+    },
+    "ClusterTrustBundle": {"metadata": {"name": "a"}, "spec": {"trustBundle": "x"}},
+    "PodCertificateRequest": {
+        "metadata": META,
+        "spec": {
+            "signerName": "example.com/mesh",
+            "podName": "web",
+            "podUID": "1",
+            "nodeName": "w1",
+            "nodeUID": "2",
+            "serviceAccountName": "default",
+            "serviceAccountUID": "3",
+            "stubPKCS10Request": "eA==",
+        },
+    },
+    "StorageVersionMigration": {"metadata": {"name": "a"}, "spec": {"resource": {"group": "", "resource": "secrets"}}},
 }
 NONE: Any = object()
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"

@@ -42,12 +42,19 @@ def with_requester(obj: Any, identity: Identity) -> Any:
     return msgspec.structs.replace(obj, spec=spec)
 
 
+def may_use_signer(verb: str, signer: str, identity: Identity, view: View) -> bool:
+    """Return whether the identity may ``verb`` (approve, sign or attest) for the signer or its whole domain."""
+    return any(
+        is_allowed(identity, Attributes(verb, "certificates.k8s.io", "signers", name=name), view)
+        for name in (signer, f"{signer.partition('/')[0]}/*")
+    )
+
+
 def check_signer(verb: str, request: CertificateSigningRequest, identity: Identity, view: View) -> None:
-    """Raise Forbidden unless the identity may ``verb`` (approve or sign) for the signer or its whole domain."""
+    """Raise Forbidden unless the identity may approve or sign the request."""
     signer = request.spec.signer_name
-    for name in (signer, f"{signer.partition('/')[0]}/*"):
-        if is_allowed(identity, Attributes(verb, "certificates.k8s.io", "signers", name=name), view):
-            return
+    if may_use_signer(verb, signer, identity, view):
+        return
     raise Forbidden(
         f'certificatesigningrequests.certificates.k8s.io "{request.metadata.name}" is forbidden: user not permitted to'
         f' {verb} requests with signerName "{signer}"'

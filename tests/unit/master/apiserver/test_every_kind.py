@@ -8,7 +8,9 @@ from typing import Any
 import pytest
 
 from orchestr8.api.kinds import by_name
-from tests.unit.api.valid_objects import GOOD
+from tests import pod_signer
+from tests.unit.api.valid_objects import DRIVER, GOOD
+from tests.unit.master.apiserver.fakes import AUTHORITY
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.test_certificates import asks
 from tests.unit.master.apiserver.test_watch import watching
@@ -16,6 +18,10 @@ from tests.unit.master.apiserver.versions.crontabs import control
 
 MERGE = "application/merge-patch+json"
 VERBS = {"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"}
+NAMES = {
+    "CustomResourceDefinition": ("as.example.com", "bs.example.com", "cs.example.com"),
+    "IPAddress": ("192.0.2.1", "2001:db8::1", "192.0.2.3"),
+}
 conformance, param = pytest.mark.conformance, pytest.param
 
 
@@ -31,6 +37,10 @@ def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> 
     body["metadata"] = {**body["metadata"], "labels": labels or {}} | ({"name": name} if name else {})
     if kind == "CertificateSigningRequest":
         body["spec"] = asks()["spec"]
+    if kind == "ClusterTrustBundle":
+        body["spec"]["trustBundle"] = AUTHORITY.certificate_pem.decode()
+    if kind == "PodCertificateRequest":
+        body["spec"]["stubPKCS10Request"] = pod_signer.stub_request()
     if kind == "CustomResourceDefinition" and name:  # its name tells plural and group
         body["spec"]["names"] = {"plural": name.partition(".")[0], "kind": name.partition(".")[0].title()}
     return body
@@ -105,6 +115,23 @@ def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> 
         param("ValidatingAdmissionPolicy", marks=conformance("ValidatingAdmissionPolicy API")),
         param("ValidatingAdmissionPolicyBinding", marks=conformance("ValidatingadmissionPolicyBinding API")),
         param("ValidatingWebhookConfiguration", marks=conformance("Admission webhook, discovery document")),
+        param("CSIDriver", marks=conformance("CSIDriver, lifecycle")),
+        param("CSINode", marks=conformance("CSINode, lifecycle")),
+        param("CSIStorageCapacity", marks=conformance("CSIStorageCapacity API")),
+        param("FlowSchema", marks=conformance("Priority and Fairness FlowSchema API")),
+        param("IPAddress", marks=conformance("IPAddress API")),
+        param("PriorityLevelConfiguration", marks=conformance("Priority and Fairness PriorityLevelConfiguration API")),
+        param("VolumeAttachment", marks=conformance("VolumeAttachment, lifecycle")),
+        param("VolumeAttributesClass", marks=conformance("VolumeAttributesClass, lifecycle")),
+        "ServiceCIDR",
+        param("ClusterTrustBundle", marks=conformance("CRUD operations for clustertrustbundles")),
+        param("DeviceClass", marks=conformance("CRUD operations for deviceclasses")),
+        param("DeviceTaintRule", marks=conformance("CRUD operations for devicetaintrules")),
+        param("PodCertificateRequest", marks=conformance("PodCertificateRequest API operations")),
+        param("ResourceClaim", marks=conformance("CRUD operations for resourceclaims")),
+        param("ResourceClaimTemplate", marks=conformance("CRUD operations for resourceclaimtemplates")),
+        param("ResourceSlice", marks=conformance("CRUD operations for resoureslices")),
+        param("StorageVersionMigration", marks=conformance("CRUD operations for storageversionmigrations")),
     ],
 )
 async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind: str) -> None:
@@ -113,9 +140,7 @@ async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind
     (resource,) = (each for each in served["resources"] if each["name"] == kind_info.plural)
     assert set(resource["verbs"]) == VERBS
 
-    first, second, stranger = (
-        f"{name}.example.com" if kind == "CustomResourceDefinition" else name for name in ("as", "bs", "cs")
-    )
+    first, second, stranger = NAMES.get(kind, ("as", "bs", "cs"))
     async with watching(api, f"{path}?labelSelector=set=mine") as seen:
         for name, label in ((first, "mine"), (second, "mine"), (stranger, "other")):
             await api.made("POST", path, example(kind, name, {"set": label}))
@@ -190,6 +215,17 @@ BALANCED = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1"}]}}
         param("Service", BALANCED, marks=conformance("Service, complete ServiceStatus lifecycle")),
         param("StatefulSet", CONDITIONS, marks=conformance("StatefulSet, status sub-resource")),
         param("ValidatingAdmissionPolicy", CONDITIONS, marks=conformance("ValidatingAdmissionPolicy API")),
+        param("FlowSchema", CONDITIONS, marks=conformance("Priority and Fairness FlowSchema API")),
+        param(
+            "PriorityLevelConfiguration",
+            CONDITIONS,
+            marks=conformance("Priority and Fairness PriorityLevelConfiguration API"),
+        ),
+        param(
+            "VolumeAttachment",
+            {"attached": True},
+            marks=conformance("VolumeAttachment, apply changes to a volumeattachment status"),
+        ),
     ],
 )
 async def test_a_status_is_read_patched_and_replaced_apart(api: Api, kind: str, status: dict[str, Any]) -> None:
@@ -252,3 +288,50 @@ async def test_a_namespace_is_patched_updated_and_held_by_a_finalizer(api: Api) 
     read["spec"]["finalizers"] = ["kubernetes"]
     await api.made("PUT", f"{path}/finalize", read)
     assert (await api.made("GET", path))["spec"]["finalizers"] == ["kubernetes"]
+
+
+WAYS = ("update", "apply-patch+yaml", "json-patch+json", "merge-patch+json", "strategic-merge-patch+json")
+TIMED = {"conditions": [CONDITIONS["conditions"][0] | {"lastTransitionTime": "2026-01-01T00:00:00Z"}]}
+ALLOCATED = {"allocation": {"devices": {"results": [{"request": "a", "driver": DRIVER, "pool": "w1", "device": "a"}]}}}
+
+
+async def _write(api: Api, way: str, path: str, part: str, value: dict[str, Any]) -> dict[str, Any]:
+    """Add ``value`` to the metadata or the status of an object, in one of the WAYS."""
+    read = await api.made("GET", path)
+    whole = read.get(part, {}) | value
+    if way == "update":
+        return dict(await api.made("PUT", path, read | {part: whole}))
+    named = {key: read["metadata"][key] for key in ("name", "uid")}
+    body: Any = {"apiVersion": read["apiVersion"], "kind": read["kind"], "metadata": named}
+    body[part] = body.get(part, {}) | value
+    if way == "json-patch+json":
+        body = [{"op": "add", "path": f"/{part}/{key}", "value": each} for key, each in value.items()]
+    return dict(await api.made("PATCH", f"{path}?fieldManager=test", body, content_type=f"application/{way}"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "status"),
+    [
+        param("ClusterTrustBundle", None, marks=conformance("CRUD operations for clustertrustbundles")),
+        param("DeviceClass", None, marks=conformance("CRUD operations for deviceclasses")),
+        param("DeviceTaintRule", TIMED, marks=conformance("CRUD operations for devicetaintrules")),
+        param("PodCertificateRequest", {}, marks=conformance("PodCertificateRequest API operations")),
+        param("ResourceClaim", ALLOCATED, marks=conformance("CRUD operations for resourceclaims")),
+        param("ResourceClaimTemplate", None, marks=conformance("CRUD operations for resourceclaimtemplates")),
+        param("ResourceSlice", None, marks=conformance("CRUD operations for resoureslices")),
+        param("StorageVersionMigration", TIMED, marks=conformance("CRUD operations for storageversionmigrations")),
+    ],
+)
+async def test_object_and_status_are_written_in_every_way(api: Api, kind: str, status: dict[str, Any] | None) -> None:
+    for way in WAYS:
+        made = await api.made("POST", path_of(kind), example(kind))
+        path = f"{path_of(kind)}/{made['metadata']['name']}"
+        changed = await _write(api, way, path, "metadata", {"labels": {"way": "any"}})
+        assert changed["metadata"]["labels"] == {"way": "any"} and changed["spec"] == made["spec"], way
+        assert int(changed["metadata"]["resourceVersion"]) > int(made["metadata"]["resourceVersion"])
+        if kind == "PodCertificateRequest":
+            status = pod_signer.issue(AUTHORITY, made, api.deps.clock.now())
+        if status is not None:
+            assert (await _write(api, way, f"{path}/status", "status", status))["status"] == status, way
+        await api.made("DELETE", path, {"preconditions": {"uid": made["metadata"]["uid"]}})
+        assert (await api.call("GET", path)).status == 404

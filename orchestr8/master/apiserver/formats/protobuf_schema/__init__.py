@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from functools import cache
 from typing import NamedTuple
 
-from orchestr8.master.apiserver.formats.protobuf_schema import core, groups, workloads
+from orchestr8.master.apiserver.formats.protobuf_schema import core, drivers, groups, workloads
 
 META = "meta.k8s.io/v1"
 CORE = "v1"
@@ -27,7 +27,7 @@ SCALAR_TYPES = frozenset(
     {"text", "integer", "number", "flag", "bytes", "json", "Quantity", "IntOrString", "Time", "MicroTime"}
 )
 
-_MODULES = (core, groups, workloads)
+_MODULES = (core, drivers, groups, workloads)
 VERSIONS = frozenset(version for part in _MODULES for version in part.TABLES)
 
 

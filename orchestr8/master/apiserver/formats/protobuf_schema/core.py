@@ -13,6 +13,7 @@ DeleteOptions: 1 gracePeriodSeconds integer?, 2 preconditions Preconditions, 3 o
 ExtraValue: 1 =items *text
 FieldSelectorRequirement: 1 key text, 2 operator text, 3 values *text
 FieldsV1: 1 =Raw json
+GroupResource: 1 group text, 2 resource text
 LabelSelector: 1 matchLabels {text}, 2 matchExpressions *LabelSelectorRequirement
 LabelSelectorRequirement: 1 key text, 2 operator text, 3 values *text
 ListMeta: 1 selfLink text, 2 resourceVersion text, 3 continue text, 4 remainingItemCount integer?,

@@ -54,10 +54,20 @@ CertificateSigningRequestCondition: 1 type text, 2 reason text, 3 message text, 
 CertificateSigningRequestSpec: 1 request bytes, 2 username text, 3 uid text, 4 groups *text, 5 usages *text,
     6 extra {ExtraValue}, 7 signerName text, 8 expirationSeconds integer?
 CertificateSigningRequestStatus: 1 conditions *CertificateSigningRequestCondition, 2 certificate bytes
+ClusterTrustBundle: 1 metadata ObjectMeta, 2 spec ClusterTrustBundleSpec
+ClusterTrustBundleSpec: 1 signerName text, 2 trustBundle text
+PodCertificateRequest: 1 metadata ObjectMeta, 2 spec PodCertificateRequestSpec, 3 status PodCertificateRequestStatus
+PodCertificateRequestSpec: 1 signerName text, 2 podName text, 3 podUID text, 4 serviceAccountName text,
+    5 serviceAccountUID text, 6 nodeName text, 7 nodeUID text, 8 maxExpirationSeconds integer?,
+    11 unverifiedUserAnnotations {text}, 12 stubPKCS10Request bytes
+PodCertificateRequestStatus: 1 conditions *Condition, 2 certificateChain text, 4 notBefore Time, 5 beginRefreshAt Time,
+    6 notAfter Time
 """,
     "networking.k8s.io/v1": """
 HTTPIngressPath: 1 path text, 2 backend IngressBackend, 3 pathType text?
 HTTPIngressRuleValue: 1 paths *HTTPIngressPath
+IPAddress: 1 metadata ObjectMeta, 2 spec IPAddressSpec
+IPAddressSpec: 1 parentRef ParentReference
 IPBlock: 1 cidr text, 2 except *text
 Ingress: 1 metadata ObjectMeta, 2 spec IngressSpec, 3 status IngressStatus
 IngressBackend: 3 resource TypedLocalObjectReference, 4 service IngressServiceBackend
@@ -80,7 +90,11 @@ NetworkPolicyPeer: 1 podSelector LabelSelector, 2 namespaceSelector LabelSelecto
 NetworkPolicyPort: 1 protocol text?, 2 port IntOrString?, 3 endPort integer?
 NetworkPolicySpec: 1 podSelector LabelSelector, 2 ingress *NetworkPolicyIngressRule, 3 egress *NetworkPolicyEgressRule,
     4 policyTypes *text
+ParentReference: 1 group text, 2 resource text, 3 namespace text, 4 name text
 ServiceBackendPort: 1 name text, 2 number integer
+ServiceCIDR: 1 metadata ObjectMeta, 2 spec ServiceCIDRSpec, 3 status ServiceCIDRStatus
+ServiceCIDRSpec: 1 cidrs *text
+ServiceCIDRStatus: 1 conditions *Condition
 """,
     "discovery.k8s.io/v1": """
 Endpoint: 1 addresses *text, 2 conditions EndpointConditions, 3 hostname text?, 4 targetRef ObjectReference,
@@ -96,6 +110,41 @@ ForZone: 1 name text
 StorageClass: 1 metadata ObjectMeta, 2 provisioner text, 3 parameters {text}, 4 reclaimPolicy text?,
     5 mountOptions *text, 6 allowVolumeExpansion flag?, 7 volumeBindingMode text?,
     8 allowedTopologies *TopologySelectorTerm
+""",
+    "storagemigration.k8s.io/v1": """
+StorageVersionMigration: 1 metadata ObjectMeta, 2 spec StorageVersionMigrationSpec,
+    3 status StorageVersionMigrationStatus
+StorageVersionMigrationSpec: 1 resource GroupResource
+StorageVersionMigrationStatus: 1 conditions *Condition, 2 resourceVersion text
+""",
+    "flowcontrol.apiserver.k8s.io/v1": """
+ExemptPriorityLevelConfiguration: 1 nominalConcurrencyShares integer?, 2 lendablePercent integer?
+FlowDistinguisherMethod: 1 type text
+FlowSchema: 1 metadata ObjectMeta, 2 spec FlowSchemaSpec, 3 status FlowSchemaStatus
+FlowSchemaCondition: 1 type text, 2 status text, 3 lastTransitionTime Time, 4 reason text, 5 message text
+FlowSchemaSpec: 1 priorityLevelConfiguration PriorityLevelConfigurationReference, 2 matchingPrecedence integer,
+    3 distinguisherMethod FlowDistinguisherMethod, 4 rules *PolicyRulesWithSubjects
+FlowSchemaStatus: 1 conditions *FlowSchemaCondition
+GroupSubject: 1 name text
+LimitResponse: 1 type text, 2 queuing QueuingConfiguration
+LimitedPriorityLevelConfiguration: 1 nominalConcurrencyShares integer?, 2 limitResponse LimitResponse,
+    3 lendablePercent integer?, 4 borrowingLimitPercent integer?
+NonResourcePolicyRule: 1 verbs *text, 6 nonResourceURLs *text
+PolicyRulesWithSubjects: 1 subjects *Subject, 2 resourceRules *ResourcePolicyRule,
+    3 nonResourceRules *NonResourcePolicyRule
+PriorityLevelConfiguration: 1 metadata ObjectMeta, 2 spec PriorityLevelConfigurationSpec,
+    3 status PriorityLevelConfigurationStatus
+PriorityLevelConfigurationCondition: 1 type text, 2 status text, 3 lastTransitionTime Time, 4 reason text,
+    5 message text
+PriorityLevelConfigurationReference: 1 name text
+PriorityLevelConfigurationSpec: 1 type text, 2 limited LimitedPriorityLevelConfiguration,
+    3 exempt ExemptPriorityLevelConfiguration
+PriorityLevelConfigurationStatus: 1 conditions *PriorityLevelConfigurationCondition
+QueuingConfiguration: 1 queues integer, 2 handSize integer, 3 queueLengthLimit integer
+ResourcePolicyRule: 1 verbs *text, 2 apiGroups *text, 3 resources *text, 4 clusterScope flag, 5 namespaces *text
+ServiceAccountSubject: 1 namespace text, 2 name text
+Subject: 1 kind text, 2 user UserSubject, 3 group GroupSubject, 4 serviceAccount ServiceAccountSubject
+UserSubject: 1 name text
 """,
     "scheduling.k8s.io/v1": """
 PriorityClass: 1 metadata ObjectMeta, 2 value integer, 3 globalDefault flag, 4 description text,

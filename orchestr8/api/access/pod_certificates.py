@@ -1,0 +1,171 @@
+"""Define PodCertificateRequest: a node's request that a signer issues a certificate for one of its pods.
+
+Keys and certificates are read in master/apiserver/admission/certificates.py.
+Source: the Kubernetes API reference, certificates.k8s.io/v1.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Annotated
+
+from orchestr8.api import syntax
+from orchestr8.api.access.trust_bundles import signer_name
+from orchestr8.api.columns import NAME, Cell, Column
+from orchestr8.api.common_rules import (
+    check_conditions,
+    check_text,
+    check_unchanged,
+    numbered,
+)
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, change, empty, fill
+from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.meta import Condition, Object, ObjectMeta
+from orchestr8.api.metadata_rules import check_annotations
+from orchestr8.api.status import find_condition
+
+ISSUED, DENIED, FAILED = ANSWERS = ("Issued", "Denied", "Failed")
+LIFE_SECONDS = 86_400  # the default, and the most for signers of kubernetes.io
+LIFE_SECONDS_MIN, LIFE_SECONDS_MAX = 3_600, 91 * 86_400
+_REFRESH_MARGIN = dt.timedelta(minutes=10)
+
+
+class PodCertificateRequestSpec(ApiStruct, frozen=True, kw_only=True):
+    """PodCertificateRequestSpec says for which pod and key a certificate is wanted, and from whom."""
+
+    max_expiration_seconds: Annotated[
+        Int32 | None,
+        about("How long the certificate may be good: an hour to 91 days, a day unless set.", zero_matters=True),
+    ] = None
+    node_name: Annotated[str, about("Name of the pod's node.")] = always("")
+    node_uid: Annotated[str, about("Uid of the pod's node.")] = always("")
+    pod_name: Annotated[str, about("Name of the pod.")] = always("")
+    pod_uid: Annotated[str, about("Uid of the pod.")] = always("")
+    service_account_name: Annotated[str, about("Name of the pod's service account.")] = always("")
+    service_account_uid: Annotated[str, about("Uid of the pod's service account.")] = always("")
+    signer_name: Annotated[str, about("Who shall sign.")] = always("")
+    stub_pkcs10_request: Annotated[
+        bytes, about("The public key, as an otherwise empty PKCS #10 request in DER, in base64.")
+    ] = always(b"")
+    unverified_user_annotations: Annotated[
+        dict[str, str], about("What the pod's author tells the signer. Nobody has checked it.")
+    ] = {}
+
+
+class PodCertificateRequestStatus(ApiStruct, frozen=True, kw_only=True):
+    """PodCertificateRequestStatus holds the signer's answer."""
+
+    begin_refresh_at: Annotated[Time | None, about("When the node should ask for the next certificate.")] = None
+    certificate_chain: Annotated[str | None, about("The certificate and its intermediates, in PEM.")] = None
+    conditions: Annotated[tuple[Condition, ...], about("One of Issued, Denied and Failed.", merge_key="type")] = ()
+    not_after: Annotated[Time | None, about("When the certificate expires.")] = None
+    not_before: Annotated[Time | None, about("From when on the certificate is good.")] = None
+
+
+class PodCertificateRequest(Object, frozen=True, kw_only=True):
+    """A PodCertificateRequest asks a signer for the certificate of a pod."""
+
+    api_version: str = always("certificates.k8s.io/v1")
+    kind: str = always("PodCertificateRequest")
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    spec: Annotated[PodCertificateRequestSpec, about("Desired state.")] = empty(PodCertificateRequestSpec)
+    status: Annotated[PodCertificateRequestStatus, about("Observed state; set by the system, not by users.")] = empty(
+        PodCertificateRequestStatus
+    )
+
+
+def default_request(request: PodCertificateRequest) -> PodCertificateRequest:
+    return change(request, spec=fill(request.spec, max_expiration_seconds=LIFE_SECONDS))
+
+
+def check_life(errors: FieldErrors, path: str, seconds: int | None, signer: str) -> None:
+    """Check the maxExpirationSeconds of a request or of a pod's projection."""
+    domain = signer.partition("/")[0]
+    most = LIFE_SECONDS if f".{domain}".endswith(".kubernetes.io") else LIFE_SECONDS_MAX
+    if seconds is not None and seconds < LIFE_SECONDS_MIN:
+        errors.invalid(path, seconds, f"if provided, maxExpirationSeconds must be >= {LIFE_SECONDS_MIN}")
+    elif seconds is not None and seconds > most:
+        errors.invalid(path, seconds, f"if provided, maxExpirationSeconds must be <= {most}")
+
+
+def check_user_annotations(errors: FieldErrors, path: str, annotations: dict[str, str]) -> None:
+    check_annotations(errors, annotations, path)
+    for key in annotations:
+        if "/" not in key:
+            errors.invalid(path, key, 'must be a domain-prefixed key (such as "acme.io/foo")')
+
+
+def check_request(errors: FieldErrors, request: PodCertificateRequest) -> None:
+    spec = request.spec
+    check_text(errors, "spec.signerName", spec.signer_name, signer_name)
+    for field, name, uid in (
+        ("node", spec.node_name, spec.node_uid),
+        ("pod", spec.pod_name, spec.pod_uid),
+        ("serviceAccount", spec.service_account_name, spec.service_account_uid),
+    ):
+        check_text(errors, f"spec.{field}Name", name, syntax.subdomain)
+        check_text(errors, f"spec.{field}UID", uid, syntax.word)
+    check_life(errors, "spec.maxExpirationSeconds", spec.max_expiration_seconds, spec.signer_name)
+    check_user_annotations(errors, "spec.unverifiedUserAnnotations", spec.unverified_user_annotations)
+    if not spec.stub_pkcs10_request:
+        errors.required("spec.stubPKCS10Request")
+    _check_answer(errors, request)
+
+
+def _check_answer(errors: FieldErrors, request: PodCertificateRequest) -> None:
+    status = request.status
+    check_conditions(errors, "status.conditions", status.conditions, 1)
+    for path, condition in numbered(errors, "status.conditions", status.conditions):
+        errors.one_of(f"{path}.type", condition.type, ANSWERS)
+        errors.one_of(f"{path}.status", condition.status, ("True",))
+    if find_condition(request, ISSUED) is None:
+        if status != PodCertificateRequestStatus(conditions=status.conditions):
+            errors.forbidden("status", "a certificate and its times need the condition Issued")
+        return
+    start, refresh, end = status.not_before, status.begin_refresh_at, status.not_after
+    if not status.certificate_chain or start is None or refresh is None or end is None:
+        errors.required("status", "an issued request has certificateChain, notBefore, beginRefreshAt and notAfter")
+        return
+    most = request.spec.max_expiration_seconds or LIFE_SECONDS
+    if not LIFE_SECONDS_MIN <= (end - start).total_seconds() <= most:
+        errors.invalid("status.notAfter", end, f"the certificate must be good for {LIFE_SECONDS_MIN} to {most} seconds")
+    elif min(refresh - start, end - refresh) < _REFRESH_MARGIN:
+        errors.invalid("status.beginRefreshAt", refresh, "must be 10 minutes or more from notBefore and from notAfter")
+
+
+def check_request_update(errors: FieldErrors, old: PodCertificateRequest, new: PodCertificateRequest) -> None:
+    check_unchanged(errors, {"spec": (old.spec, new.spec)})
+    if find_condition(old, *ANSWERS) is not None and new.status != old.status:
+        errors.forbidden("status", "immutable after PodCertificateRequest is issued, denied, or failed")
+
+
+def _request_row(request: PodCertificateRequest, now: dt.datetime) -> list[Cell]:
+    spec, answer = request.spec, find_condition(request, *ANSWERS)
+    state = answer.type if answer is not None else "Pending"
+    return [request.metadata.name, spec.pod_name, spec.service_account_name, spec.node_name, spec.signer_name, state]
+
+
+KINDS: tuple[Kind, ...] = (
+    Kind(
+        cls=PodCertificateRequest,
+        subresources=(STATUS,),
+        selectable_fields={
+            "spec.nodeName": lambda obj: obj.spec.node_name,
+            "spec.podName": lambda obj: obj.spec.pod_name,
+            "spec.signerName": lambda obj: obj.spec.signer_name,
+        },
+        defaults=default_request,
+        validate=check_request,
+        validate_update=check_request_update,
+        columns=(
+            NAME,
+            Column("PodName", "Name of the pod."),
+            Column("ServiceAccountName", "Name of the pod's service account."),
+            Column("NodeName", "Name of the pod's node."),
+            Column("SignerName", "Who shall sign."),
+            Column("State", "Pending, Issued, Denied or Failed."),
+        ),
+        row=_request_row,
+    ),
+)

@@ -1,0 +1,95 @@
+"""Define ClusterTrustBundle: certificates of authorities that pods can mount.
+
+The certificates themselves are read in master/apiserver/admission/certificates.py.
+Source: the Kubernetes API reference, certificates.k8s.io/v1.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Annotated
+
+from orchestr8.api import syntax
+from orchestr8.api.columns import NAME, NONE, Cell, Column
+from orchestr8.api.common_rules import (
+    check_length,
+    check_text,
+    check_unchanged,
+)
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import ApiStruct, about, always, empty
+from orchestr8.api.kind import Kind
+from orchestr8.api.meta import Object, ObjectMeta
+
+_BUNDLE_BYTES = 1_048_576
+
+
+class ClusterTrustBundleSpec(ApiStruct, frozen=True, kw_only=True):
+    """ClusterTrustBundleSpec holds the certificates and says whose they are."""
+
+    signer_name: Annotated[
+        str | None,
+        about(
+            "The signer that they belong to, if any. The bundle's name then begins with it, with colons for slashes."
+        ),
+    ] = None
+    trust_bundle: Annotated[str, about("Certificates of authorities, in PEM.")] = always("")
+
+
+class ClusterTrustBundle(Object, frozen=True, kw_only=True):
+    """A ClusterTrustBundle holds certificates of authorities for the whole cluster."""
+
+    api_version: str = always("certificates.k8s.io/v1")
+    kind: str = always("ClusterTrustBundle")
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    spec: Annotated[ClusterTrustBundleSpec, about("Desired state.")] = empty(ClusterTrustBundleSpec)
+
+
+def signer_name(text: str) -> str:
+    """Check the name of a signer, such as example.com/mesh."""
+    domain, _, name = text.partition("/")
+    if "." not in domain or syntax.subdomain(domain) or syntax.subdomain(name):
+        return "must be a fully qualified domain and path of the form 'example.com/signer-name'"
+    return ""
+
+
+def bundle_name(text: str) -> str:
+    """Check the name of a bundle: a subdomain, after the signer's name with colons if there is one."""
+    signer, colon, own = text.rpartition(":")
+    return (signer_name(signer.replace(":", "/")) if colon else "") or syntax.subdomain(own)
+
+
+def check_bundle(errors: FieldErrors, bundle: ClusterTrustBundle) -> None:
+    name, signer = bundle.metadata.name, bundle.spec.signer_name or ""
+    check_text(errors, "spec.signerName", signer, signer_name, optional=True)
+    check_length(errors, "spec.trustBundle", bundle.spec.trust_bundle, _BUNDLE_BYTES)
+    prefix = signer.replace("/", ":")
+    if name.rpartition(":")[0] != prefix:
+        why = (
+            f"for signerName {signer} must be named with prefix {prefix}:"
+            if signer
+            else 'without signer name must not have ":" in its name'
+        )
+        errors.invalid("metadata.name", name, f"ClusterTrustBundle {why}")
+
+
+def check_bundle_update(errors: FieldErrors, old: ClusterTrustBundle, new: ClusterTrustBundle) -> None:
+    check_unchanged(errors, {"spec.signerName": (old.spec.signer_name, new.spec.signer_name)})
+
+
+def _bundle_row(bundle: ClusterTrustBundle, now: dt.datetime) -> list[Cell]:
+    return [bundle.metadata.name, bundle.spec.signer_name or NONE]
+
+
+KINDS: tuple[Kind, ...] = (
+    Kind(
+        cls=ClusterTrustBundle,
+        namespaced=False,
+        selectable_fields={"spec.signerName": lambda obj: obj.spec.signer_name},
+        name_syntax=bundle_name,
+        validate=check_bundle,
+        validate_update=check_bundle_update,
+        columns=(NAME, Column("SignerName", "The signer that the certificates belong to.")),
+        row=_bundle_row,
+    ),
+)

@@ -1,0 +1,96 @@
+"""Define StorageVersionMigration: a request to write all objects of a resource anew, in the version that is stored now.
+
+Source: the Kubernetes API reference, storagemigration.k8s.io/v1.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Annotated
+
+from orchestr8.api import syntax
+from orchestr8.api.columns import NAME, Cell, Column
+from orchestr8.api.common_rules import (
+    check_conditions,
+    check_text,
+    check_unchanged,
+)
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import ApiStruct, about, always, empty
+from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.meta import Condition, Object, ObjectMeta
+from orchestr8.api.status import has_condition
+
+RUNNING, SUCCEEDED, FAILED = "Running", "Succeeded", "Failed"
+
+
+class GroupResource(ApiStruct, frozen=True, kw_only=True):
+    """A GroupResource names a resource without its version."""
+
+    group: Annotated[str, about("API group; empty for the core group.")] = always("")
+    resource: Annotated[str, about("Plural of the kind, such as secrets.")] = always("")
+
+
+class StorageVersionMigrationSpec(ApiStruct, frozen=True, kw_only=True):
+    """StorageVersionMigrationSpec says what is migrated."""
+
+    resource: Annotated[GroupResource, about("The resource whose objects are written anew.")] = empty(GroupResource)
+
+
+class StorageVersionMigrationStatus(ApiStruct, frozen=True, kw_only=True):
+    """StorageVersionMigrationStatus says how far a migration is."""
+
+    conditions: Annotated[tuple[Condition, ...], about("Running, then Succeeded or Failed.", merge_key="type")] = ()
+    resource_version: Annotated[
+        str | None, about("The revision at which the migration began: what was written later needs none.")
+    ] = None
+
+
+class StorageVersionMigration(Object, frozen=True, kw_only=True):
+    """A StorageVersionMigration asks that all objects of a resource are stored in its current version."""
+
+    api_version: str = always("storagemigration.k8s.io/v1")
+    kind: str = always("StorageVersionMigration")
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    spec: Annotated[StorageVersionMigrationSpec, about("Desired state.")] = empty(StorageVersionMigrationSpec)
+    status: Annotated[StorageVersionMigrationStatus, about("Observed state; set by the system, not by users.")] = empty(
+        StorageVersionMigrationStatus
+    )
+
+
+def check_migration(errors: FieldErrors, migration: StorageVersionMigration) -> None:
+    resource, revision = migration.spec.resource, migration.status.resource_version
+    check_text(errors, "spec.resource.resource", resource.resource, syntax.label_1035)
+    check_text(errors, "spec.resource.group", resource.group, syntax.subdomain, optional=True)
+    check_conditions(errors, "status.conditions", migration.status.conditions)
+    if revision is not None and not (revision.isascii() and revision.isdecimal() and len(revision) < 20):
+        errors.invalid("status.resourceVersion", revision, "must be a resourceVersion")
+    if sum(has_condition(migration, each) for each in (RUNNING, SUCCEEDED, FAILED)) > 1:
+        errors.forbidden("status.conditions", "only one of Running, Succeeded and Failed may be true")
+
+
+def check_migration_update(errors: FieldErrors, old: StorageVersionMigration, new: StorageVersionMigration) -> None:
+    check_unchanged(errors, {"spec": (old.spec, new.spec)})
+    if old.status.resource_version is not None:
+        check_unchanged(errors, {"status.resourceVersion": (old.status.resource_version, new.status.resource_version)})
+    for end in (SUCCEEDED, FAILED):
+        if has_condition(old, end) and not has_condition(new, end):
+            errors.forbidden("status.conditions", f"{end} stays true once it is")
+
+
+def _migration_row(migration: StorageVersionMigration, now: dt.datetime) -> list[Cell]:
+    resource = migration.spec.resource
+    return [migration.metadata.name, f"{resource.resource}.{resource.group}".removesuffix(".")]
+
+
+KINDS: tuple[Kind, ...] = (
+    Kind(
+        cls=StorageVersionMigration,
+        namespaced=False,
+        subresources=(STATUS,),
+        validate=check_migration,
+        validate_update=check_migration_update,
+        columns=(NAME, Column("Resource", "The resource whose objects are written anew.")),
+        row=_migration_row,
+    ),
+)

@@ -1,0 +1,82 @@
+"""Check what many kinds have alike: texts of some syntax, amounts, bounded lists, conditions, fields that stay."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Hashable, Iterator, Mapping, Sequence, Sized
+from typing import Any, TypeVar
+
+from orchestr8.api import quantity, syntax
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.meta import Condition
+from orchestr8.api.metadata_rules import Syntax
+
+T = TypeVar("T")
+_REASON = re.compile(r"[A-Za-z](?:[A-Za-z0-9_,:]*[A-Za-z0-9_])?")
+
+
+def check_text(errors: FieldErrors, path: str, text: str | None, check: Syntax, *, optional: bool = False) -> None:
+    """Check a text's syntax. It must be set unless it is ``optional``."""
+    if not text:
+        if not optional:
+            errors.required(path)
+    elif problem := check(text):
+        errors.invalid(path, text, problem)
+
+
+def check_length(errors: FieldErrors, path: str, text: str | None, most_bytes: int) -> None:
+    if text is not None and len(text.encode()) > most_bytes:
+        errors.too_long(path, most_bytes)
+
+
+def check_amount(errors: FieldErrors, path: str, text: str | None) -> None:
+    if text is not None and (not quantity.is_valid(text) or quantity.parse(text) < 0):
+        errors.invalid(path, text, "must be a quantity of 0 or more, such as 64Mi")
+
+
+def check_count(errors: FieldErrors, path: str, items: Sized, most: int) -> None:
+    if len(items) > most:
+        errors.too_many(path, len(items), most)
+
+
+def numbered(errors: FieldErrors, path: str, items: Sequence[T], most: int | None = None) -> Iterator[tuple[str, T]]:
+    """Yield each item with its path. Of a list with more than ``most`` items only that is reported."""
+    if most is not None and len(items) > most:
+        errors.too_many(path, len(items), most)
+    else:
+        yield from ((f"{path}[{index}]", item) for index, item in enumerate(items))
+
+
+def check_unique(errors: FieldErrors, path: str, value: Hashable, seen: set[Any]) -> None:
+    """Report a value that is in ``seen``, and add it there."""
+    if value in seen:
+        errors.duplicate(path, value)
+    seen.add(value)
+
+
+def check_unchanged(errors: FieldErrors, fields: Mapping[str, tuple[Any, Any]]) -> None:
+    """Report each field, given by its path, whose values before and after differ."""
+    for path, (before, after) in fields.items():
+        if before != after:
+            errors.invalid(path, after, "field is immutable")
+
+
+def check_conditions(errors: FieldErrors, path: str, conditions: Sequence[Condition], most: int | None = None) -> None:
+    types: set[str] = set()
+    for item_path, condition in numbered(errors, path, conditions, most):
+        check_unique(errors, f"{item_path}.type", condition.type, types)
+        check_text(errors, f"{item_path}.type", condition.type, syntax.qualified_name)
+        errors.one_of(f"{item_path}.status", condition.status, ("True", "False", "Unknown"), optional=False)
+        errors.at_least(f"{item_path}.observedGeneration", condition.observed_generation, 0)
+        if condition.last_transition_time is None:
+            errors.required(f"{item_path}.lastTransitionTime")
+        check_text(errors, f"{item_path}.reason", condition.reason, _reason)
+
+
+def driver_name(text: str) -> str:
+    """Check the name of a storage or device driver: a short subdomain that may have capitals."""
+    return "must be no more than 63 characters" if len(text) > 63 else syntax.subdomain(text.lower())
+
+
+def _reason(text: str) -> str:
+    return "" if _REASON.fullmatch(text) else "must be one word that begins with a letter (such as 'TimedOut')"

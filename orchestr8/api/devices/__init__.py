@@ -1,0 +1,1 @@
+"""Define the kinds by which devices are published, claimed and allocated."""

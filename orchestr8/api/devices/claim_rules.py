@@ -1,0 +1,268 @@
+"""Complete, check and show DeviceClasses, ResourceClaims and their templates, and describe their kinds."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Collection
+from typing import TypeVar
+
+import msgspec
+
+from orchestr8.api import quantity, syntax
+from orchestr8.api.cel.engine import compile_expression
+from orchestr8.api.columns import AGE, NAME, Cell, Column, age
+from orchestr8.api.common_rules import (
+    check_amount,
+    check_conditions,
+    check_text,
+    check_unchanged,
+    check_unique,
+    driver_name,
+    numbered,
+)
+from orchestr8.api.devices.claims import (
+    AllocationResult,
+    DeviceClaim,
+    DeviceClass,
+    DeviceRequest,
+    DeviceSelector,
+    DeviceSubRequest,
+    DeviceToleration,
+    ExactDeviceRequest,
+    OpaqueDeviceConfiguration,
+    ResourceClaim,
+    ResourceClaimSpec,
+    ResourceClaimTemplate,
+)
+from orchestr8.api.devices.names import full_attribute_name, pool_name
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import change, fill
+from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.metadata_rules import check_annotations, check_labels
+from orchestr8.errors import BadRequest
+
+_ITEMS = 32  # of requests, selectors, constraints, settings and allocated devices
+_USERS = 256
+_TEXT_BYTES = 10 * 1024  # of an expression, and of a driver's settings
+
+Wish = TypeVar("Wish", ExactDeviceRequest, DeviceSubRequest)
+
+
+def default_claim(claim: ResourceClaim) -> ResourceClaim:
+    return change(claim, spec=_default_spec(claim.spec))
+
+
+def default_template(template: ResourceClaimTemplate) -> ResourceClaimTemplate:
+    return change(template, spec=change(template.spec, spec=_default_spec(template.spec.spec)))
+
+
+def _default_spec(spec: ResourceClaimSpec) -> ResourceClaimSpec:
+    requests = tuple(
+        change(
+            request,
+            exactly=request.exactly and _default_wish(request.exactly),
+            first_available=tuple(map(_default_wish, request.first_available)),
+        )
+        for request in spec.devices.requests
+    )
+    return change(spec, devices=change(spec.devices, requests=requests))
+
+
+def _default_wish(wish: Wish) -> Wish:
+    wish = fill(wish, allocation_mode="ExactCount")
+    wish = fill(wish, count=1) if wish.allocation_mode == "ExactCount" else wish
+    return change(wish, tolerations=tuple(fill(each, operator="Equal") for each in wish.tolerations))
+
+
+def check_class(errors: FieldErrors, device_class: DeviceClass) -> None:
+    spec = device_class.spec
+    _check_selectors(errors, "spec.selectors", spec.selectors)
+    for path, config in numbered(errors, "spec.config", spec.config, _ITEMS):
+        _check_opaque(errors, f"{path}.opaque", config.opaque)
+    name = spec.extended_resource_name
+    if name is not None and (not quantity.is_extended(name) or syntax.qualified_name(name)):
+        errors.invalid("spec.extendedResourceName", name, "must be an extended resource, such as example.com/gpu")
+
+
+def _check_selectors(errors: FieldErrors, path: str, device_selectors: tuple[DeviceSelector, ...]) -> None:
+    for item_path, selector in numbered(errors, path, device_selectors, _ITEMS):
+        if selector.cel is None:
+            errors.required(f"{item_path}.cel")
+        elif not selector.cel.expression:
+            errors.required(f"{item_path}.cel.expression")
+        elif len(selector.cel.expression) > _TEXT_BYTES:
+            errors.too_long(f"{item_path}.cel.expression", _TEXT_BYTES)
+        elif problem := _expression_problem(selector.cel.expression):
+            errors.invalid(f"{item_path}.cel.expression", selector.cel.expression, problem)
+
+
+def _expression_problem(text: str) -> str:
+    try:
+        type_name = compile_expression(text, ("device",)).type_name
+    except BadRequest as error:
+        return f"compilation failed: {error.message}"
+    return "" if type_name in ("BOOL", "DYN") else "must evaluate to bool"
+
+
+def _check_opaque(errors: FieldErrors, path: str, opaque: OpaqueDeviceConfiguration | None) -> None:
+    if opaque is None:
+        errors.required(path)
+        return
+    check_text(errors, f"{path}.driver", opaque.driver, driver_name)
+    if opaque.parameters is None:
+        errors.required(f"{path}.parameters")
+    elif not isinstance(opaque.parameters, dict):
+        errors.invalid(f"{path}.parameters", opaque.parameters, "parameters must be a valid JSON object")
+    elif len(msgspec.json.encode(opaque.parameters)) > _TEXT_BYTES:
+        errors.too_long(f"{path}.parameters", _TEXT_BYTES)
+
+
+def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
+    _check_devices(errors, "spec.devices", claim.spec.devices)
+    status = claim.status
+    uids: set[str] = set()
+    for path, user in numbered(errors, "status.reservedFor", status.reserved_for, _USERS):
+        check_unique(errors, path, user.uid, uids)
+        for field, value in (("resource", user.resource), ("name", user.name), ("uid", user.uid)):
+            if not value:
+                errors.required(f"{path}.{field}")
+    if status.allocation is not None:
+        _check_allocation(errors, status.allocation, _request_names(claim.spec.devices))
+    elif status.reserved_for:
+        errors.forbidden("status.reservedFor", "may not be specified when `allocated` is not set")
+    results = status.allocation.devices.results if status.allocation is not None else ()
+    allocated = {(each.driver, each.pool, each.device, each.share_id) for each in results}
+    for path, device in numbered(errors, "status.devices", status.devices):
+        if (device.driver, device.pool, device.device, device.share_id) not in allocated:
+            errors.invalid(
+                path, f"{device.driver}/{device.pool}/{device.device}", "must be an allocated device in the claim"
+            )
+        check_conditions(errors, f"{path}.conditions", device.conditions, 8)
+
+
+def _check_allocation(errors: FieldErrors, allocation: AllocationResult, requests: Collection[str]) -> None:
+    for path, result in numbered(errors, "status.allocation.devices.results", allocation.devices.results, _ITEMS):
+        _check_request_name(errors, f"{path}.request", result.request, requests)
+        check_text(errors, f"{path}.driver", result.driver, driver_name)
+        check_text(errors, f"{path}.pool", result.pool, pool_name)
+        check_text(errors, f"{path}.device", result.device, syntax.label)
+    for path, config in numbered(errors, "status.allocation.devices.config", allocation.devices.config, 2 * _ITEMS):
+        errors.one_of(f"{path}.source", config.source, ("FromClaim", "FromClass"), optional=False)
+        _check_opaque(errors, f"{path}.opaque", config.opaque)
+
+
+def check_claim_update(errors: FieldErrors, old: ResourceClaim, new: ResourceClaim) -> None:
+    check_unchanged(errors, {"spec": (old.spec, new.spec)})
+    before, after = old.status.allocation, new.status.allocation
+    if before is not None and after is not None:
+        check_unchanged(errors, {"status.allocation": (before, after)})
+    if new.metadata.deletion_timestamp is not None and not set(new.status.reserved_for) <= set(old.status.reserved_for):
+        errors.forbidden("status.reservedFor", "new entries may not be added while the claim is being deleted")
+
+
+def check_template(errors: FieldErrors, template: ResourceClaimTemplate) -> None:
+    check_labels(errors, template.spec.metadata.labels, "spec.metadata.labels")
+    check_annotations(errors, template.spec.metadata.annotations, "spec.metadata.annotations")
+    _check_devices(errors, "spec.spec.devices", template.spec.spec.devices)
+
+
+def check_template_update(errors: FieldErrors, old: ResourceClaimTemplate, new: ResourceClaimTemplate) -> None:
+    check_unchanged(errors, {"spec": (old.spec, new.spec)})
+
+
+def _check_devices(errors: FieldErrors, path: str, claim: DeviceClaim) -> None:
+    seen: set[str] = set()
+    for item_path, request in numbered(errors, f"{path}.requests", claim.requests, _ITEMS):
+        check_unique(errors, item_path, request.name, seen)
+        _check_request(errors, item_path, request)
+    names = _request_names(claim)
+    for item_path, constraint in numbered(errors, f"{path}.constraints", claim.constraints, _ITEMS):
+        for name_path, name in numbered(errors, f"{item_path}.requests", constraint.requests, _ITEMS):
+            _check_request_name(errors, name_path, name, names)
+        if constraint.distinct_attribute is None:
+            check_text(errors, f"{item_path}.matchAttribute", constraint.match_attribute, full_attribute_name)
+        elif constraint.match_attribute is None:
+            check_text(errors, f"{item_path}.distinctAttribute", constraint.distinct_attribute, full_attribute_name)
+        else:
+            errors.forbidden(item_path, "only one of matchAttribute and distinctAttribute may be set")
+    for item_path, config in numbered(errors, f"{path}.config", claim.config, _ITEMS):
+        for name_path, name in numbered(errors, f"{item_path}.requests", config.requests, _ITEMS):
+            _check_request_name(errors, name_path, name, names)
+        _check_opaque(errors, f"{item_path}.opaque", config.opaque)
+
+
+def _request_names(claim: DeviceClaim) -> set[str]:
+    ways = {f"{request.name}/{way.name}" for request in claim.requests for way in request.first_available}
+    return ways | {request.name for request in claim.requests}
+
+
+def _check_request_name(errors: FieldErrors, path: str, name: str, names: Collection[str]) -> None:
+    if name not in names:
+        errors.invalid(
+            path, name, "must be the name of a request in the claim, or of a request and a subrequest separated by '/'"
+        )
+
+
+def _check_request(errors: FieldErrors, path: str, request: DeviceRequest) -> None:
+    check_text(errors, f"{path}.name", request.name, syntax.label)
+    if (request.exactly is not None) == bool(request.first_available):
+        errors.required(path, "exactly one of `exactly` or `firstAvailable` is required")
+    if request.exactly is not None:
+        _check_wish(errors, f"{path}.exactly", request.exactly)
+    seen: set[str] = set()
+    for item_path, way in numbered(errors, f"{path}.firstAvailable", request.first_available, 8):
+        check_text(errors, f"{item_path}.name", way.name, syntax.label)
+        check_unique(errors, item_path, way.name, seen)
+        _check_wish(errors, item_path, way)
+
+
+def _check_wish(errors: FieldErrors, path: str, wish: ExactDeviceRequest | DeviceSubRequest) -> None:
+    check_text(errors, f"{path}.deviceClassName", wish.device_class_name, syntax.subdomain)
+    _check_selectors(errors, f"{path}.selectors", wish.selectors)
+    errors.one_of(f"{path}.allocationMode", wish.allocation_mode, ("All", "ExactCount"))
+    if wish.allocation_mode == "All" and wish.count is not None:
+        errors.invalid(f"{path}.count", wish.count, "must not be specified when allocationMode is 'All'")
+    errors.at_least(f"{path}.count", wish.count, 1)
+    for name, amount in (wish.capacity.requests if wish.capacity is not None else {}).items():
+        check_amount(errors, f"{path}.capacity.requests[{name}]", amount)
+    for item_path, toleration in numbered(errors, f"{path}.tolerations", wish.tolerations, 16):
+        _check_toleration(errors, item_path, toleration)
+
+
+def _check_toleration(errors: FieldErrors, path: str, toleration: DeviceToleration) -> None:
+    check_text(errors, f"{path}.key", toleration.key, syntax.qualified_name, optional=True)
+    check_text(errors, f"{path}.value", toleration.value, syntax.label_value, optional=True)
+    errors.one_of(f"{path}.operator", toleration.operator, ("Equal", "Exists"))
+    errors.one_of(f"{path}.effect", toleration.effect, ("None", "NoExecute", "NoSchedule"))
+    if toleration.operator == "Exists" and toleration.value:
+        errors.invalid(f"{path}.value", toleration.value, "must be empty for operator `Exists`")
+
+
+def _claim_row(claim: ResourceClaim, now: dt.datetime) -> list[Cell]:
+    states = (
+        ("deleted", claim.metadata.deletion_timestamp is not None),
+        ("allocated", claim.status.allocation is not None),
+        ("reserved", bool(claim.status.reserved_for)),
+    )
+    state = ",".join(name for name, holds in states if holds) or "pending"
+    return [claim.metadata.name, state, age(claim.metadata.creation_timestamp, now)]
+
+
+KINDS: tuple[Kind, ...] = (
+    Kind(cls=DeviceClass, namespaced=False, generation=True, validate=check_class),
+    Kind(
+        cls=ResourceClaim,
+        subresources=(STATUS,),
+        defaults=default_claim,
+        validate=check_claim,
+        validate_update=check_claim_update,
+        columns=(NAME, Column("State", "pending, or any of deleted, allocated and reserved."), AGE),
+        row=_claim_row,
+    ),
+    Kind(
+        cls=ResourceClaimTemplate,
+        defaults=default_template,
+        validate=check_template,
+        validate_update=check_template_update,
+    ),
+)

@@ -1,0 +1,30 @@
+"""Check the names that slices and claims share: of pools and of attributes."""
+
+from __future__ import annotations
+
+import re
+
+from orchestr8.api import syntax
+from orchestr8.api.common_rules import driver_name
+
+_IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
+
+
+def pool_name(text: str) -> str:
+    """Check the name of a pool: subdomains with slashes between them."""
+    if len(text) > 253:
+        return "must be no more than 253 characters"
+    return next(filter(None, map(syntax.subdomain, text.split("/"))), "")
+
+
+def attribute_name(text: str) -> str:
+    """Check the name of an attribute or a capacity: ``model``, or ``example.com/model``."""
+    domain, slash, name = text.rpartition("/")
+    if not _IDENTIFIER.fullmatch(name):
+        return "must be a C identifier of at most 32 characters, with or without a domain (such as 'example.com/model')"
+    return driver_name(domain) if slash else ""
+
+
+def full_attribute_name(text: str) -> str:
+    """Check the name of an attribute where no driver lends its domain."""
+    return attribute_name(text) if "/" in text else "must include a domain (such as 'example.com/model')"

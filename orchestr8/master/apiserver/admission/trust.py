@@ -1,0 +1,67 @@
+"""Check ClusterTrustBundles and PodCertificateRequests: their certificates, and who may speak for a signer.
+
+Source: Kubernetes, "Certificates and Certificate Signing Requests" (authorization).
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from orchestr8.api.access.pod_certificates import PodCertificateRequest
+from orchestr8.api.access.trust_bundles import ClusterTrustBundle
+from orchestr8.errors import BadRequest, Cause, Forbidden
+from orchestr8.master.apiserver.admission.certificates import may_use_signer
+from orchestr8.master.apiserver.admission.context import AdmissionRequest
+from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.pki import pod_certificates
+
+_CLOCK_SKEW = dt.timedelta(minutes=5)
+
+
+def check_trust(request: AdmissionRequest) -> tuple[str, ...]:
+    """Raise Invalid for certificates and keys that do not fit, and Forbidden for a writer who is not the signer."""
+    old, new = request.old, request.new
+    if isinstance(new, ClusterTrustBundle) and request.spec_changed:
+        if new.spec.signer_name:
+            _check_right(request, "attest", new.spec.signer_name)
+        with _reported_at(request, "spec.trustBundle"):
+            pod_certificates.check_trust_bundle(new.spec.trust_bundle)
+    elif isinstance(new, PodCertificateRequest):
+        if old is None:
+            with _reported_at(request, "spec.stubPKCS10Request"):
+                pod_certificates.requested_key(new.spec.stub_pkcs10_request)
+        elif new.status != old.status:
+            _check_right(request, "sign", new.spec.signer_name)
+            with _reported_at(request, "status.certificateChain"):
+                _check_issued(new, request.context.now)
+    return ()
+
+
+def _check_issued(request: PodCertificateRequest, now: dt.datetime) -> None:
+    status = request.status
+    if not status.certificate_chain:
+        return
+    start, end = pod_certificates.issued_period(status.certificate_chain, request.spec.stub_pkcs10_request)
+    if (start, end) != (status.not_before, status.not_after):
+        raise BadRequest("status.notBefore and status.notAfter must be those of the first certificate")
+    if abs(start - now) > _CLOCK_SKEW:
+        raise BadRequest("the first certificate must begin within 5 minutes of the present")
+
+
+def _check_right(request: AdmissionRequest, verb: str, signer: str) -> None:
+    if not may_use_signer(verb, signer, request.context.identity, request.view):
+        raise Forbidden(
+            f'{request.target.resource} "{request.name}" is forbidden: user not permitted to {verb} for signerName'
+            f' "{signer}"'
+        )
+
+
+@contextmanager
+def _reported_at(request: AdmissionRequest, path: str) -> Iterator[None]:
+    """Turn BadRequest into Invalid for one field."""
+    try:
+        yield
+    except BadRequest as error:
+        raise_invalid(request.target, request.name, (Cause(path, f"Invalid value: {error.message}"),))

@@ -1,0 +1,72 @@
+"""Read trust bundles and the certificates of pods, and make the keys and requests for the latter.
+
+Source: Kubernetes, "Certificates and Certificate Signing Requests" (PodCertificateRequests, cluster trust bundles).
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
+
+from orchestr8.errors import BadRequest
+
+_UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
+_RSA_BITS = {"RSA3072": 3_072, "RSA4096": 4_096}
+_CURVES = {"ECDSAP256": ec.SECP256R1(), "ECDSAP384": ec.SECP384R1(), "ECDSAP521": ec.SECP521R1()}
+
+
+def check_trust_bundle(pem: str) -> None:
+    """Raise BadRequest unless the text holds certificates of authorities, each once, and no other blocks."""
+    certificates = _certificates(pem)
+    if len(set(certificates)) < len(certificates):
+        raise BadRequest("duplicate trust anchor: name each certificate once")
+    for index, certificate in enumerate(certificates):
+        try:
+            is_authority = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+        except (x509.ExtensionNotFound, *_UNREADABLE):
+            is_authority = False
+        if not is_authority:
+            raise BadRequest(f"entry {index} does not have the CA bit set")
+
+
+def requested_key(stub: bytes) -> CertificatePublicKeyTypes:
+    """Return the key of a request in DER. Raises BadRequest unless it is of an allowed type and has signed it."""
+    try:
+        request = x509.load_der_x509_csr(stub)
+        key, is_signed = request.public_key(), request.is_signature_valid
+    except _UNREADABLE as error:
+        raise BadRequest("must be a PKCS #10 request in DER") from error
+    is_allowed = (
+        isinstance(key, ed25519.Ed25519PublicKey)
+        or (isinstance(key, rsa.RSAPublicKey) and key.key_size in _RSA_BITS.values())
+        or (isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in {c.name for c in _CURVES.values()})
+    )
+    if not is_signed or not is_allowed:
+        raise BadRequest(f"must be signed by its own key, which is one of {', '.join((*_RSA_BITS, *_CURVES))}, ED25519")
+    return key
+
+
+def issued_period(chain: str, stub: bytes) -> tuple[dt.datetime, dt.datetime]:
+    """Return from when until when a chain's first certificate is good. Raises BadRequest if it is for another key."""
+    leaf = _certificates(chain)[0]
+    try:
+        is_for_key = leaf.public_key() == requested_key(stub)
+    except _UNREADABLE:
+        is_for_key = False
+    if not is_for_key:
+        raise BadRequest("the first certificate must be issued to the requested public key")
+    return leaf.not_valid_before_utc, leaf.not_valid_after_utc
+
+
+def _certificates(pem: str) -> list[x509.Certificate]:
+    try:
+        certificates = x509.load_pem_x509_certificates(pem.encode())
+    except _UNREADABLE as error:
+        raise BadRequest("must hold at least one certificate in PEM, and none that cannot be read") from error
+    if pem.count("-----BEGIN ") != len(certificates):
+        raise BadRequest("must hold no other blocks than CERTIFICATE")
+    return certificates
