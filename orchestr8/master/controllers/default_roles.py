@@ -40,6 +40,7 @@ _SYSTEMS = ("binding", "finalize", "log", "status")
 _Row = tuple[str, str]  # group, resource
 _AGGREGATE_TO_VIEWER = "orchestr8.io/aggregate-to-viewer"
 _VIEW, _EDIT, _ADMIN = (f"{rbac.AGGREGATE_TO}{role}" for role in ("view", "edit", "admin"))
+_AUTOSCALER_ROLE = "system:controller:horizontal-pod-autoscaler"  # adapters check the account that it asks as
 _HEALTH = ("/healthz", "/livez", "/readyz")
 _VERSION = ("/version", "/version/")
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
@@ -207,6 +208,12 @@ _ROLES = (
         _on("tokenreviews", "create", group=_AUTHENTICATION),
         _on("subjectaccessreviews", "create", group=_AUTHORIZATION),
     ),
+    _role(
+        _AUTOSCALER_ROLE,
+        _on("*", "get", "list", group="custom.metrics.k8s.io"),
+        _on("*", "get", "list", group="external.metrics.k8s.io"),
+    ),
+    _role("system:kubelet-api-admin", _on("nodes", *READ), _on("nodes/log nodes/metrics nodes/proxy nodes/stats", "*")),
     *map(_approver, ("kube-apiserver-client", "kube-apiserver-client-kubelet", "kubelet-serving")),
     _role("system:node-problem-detector", _on("nodes", "get"), _on("nodes/status", "patch"), _TELL),
     _role(
@@ -262,6 +269,10 @@ _BINDINGS = (
     _binding("orchestr8:viewer", "orchestr8:viewers"),
     _binding("system:basic-user", "system:authenticated"),
     _binding("system:cluster-trust-bundle-discovery", "system:serviceaccounts"),
+    msgspec.structs.replace(
+        _binding(_AUTOSCALER_ROLE),
+        subjects=(Subject(kind="ServiceAccount", namespace="kube-system", name="horizontal-pod-autoscaler"),),
+    ),
     _binding("system:discovery", "system:authenticated"),
     _binding("system:monitoring", "system:monitoring"),
     _binding("system:node", "system:nodes"),

@@ -14,6 +14,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.master.controllers import (
     Controller,
+    api_services,
     cluster_defaults,
     cluster_roles,
     cronjob,
@@ -25,6 +26,7 @@ from orchestr8.master.controllers import (
     endpoints,
     ephemeral_claims,
     expiry,
+    extension_authentication,
     garbage_collector,
     job,
     load_balancers,
@@ -128,6 +130,15 @@ def controllers(
         _of("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
         _of("resourcequota-controller", resource_quotas, pause_seconds=1.0),
         _of("definition-controller", custom_resource_definitions),
+        _of("api-service-controller", api_services, "APIService", "CustomResourceDefinition", pause_seconds=0.5),
+        _of(
+            "extension-authentication-controller",
+            extension_authentication,
+            "Namespace",
+            "ConfigMap",
+            "Role",
+            authority=settings.authority,
+        ),
         _of("garbage-collector", garbage_collector),
         _of("namespace-controller", namespaces),
         _of("pod-garbage-collector", expiry.FinishedPods, "Pod", pause_seconds=10.0),

@@ -22,6 +22,7 @@ _READY = ("--wait", "--timeout=50s")
 _GREETING = "jsonpath={.data.greeting}"
 # Written by the cluster about itself, or by people about the cluster: nothing that a chart brings along.
 _IN_NO_CHART = {
+    "APIService",
     "CertificateSigningRequest",
     "ClusterSettings",
     "ControllerRevision",

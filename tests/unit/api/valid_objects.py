@@ -53,7 +53,10 @@ DEVICES = {
     }
 }
 GOOD: dict[str, dict[str, Any]] = {
-    "APIService": {"metadata": {"name": "v1.apps"}},
+    "APIService": {
+        "metadata": {"name": "v1.a.example"},
+        "spec": {"group": "a.example", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 1},
+    },
     "ValidatingAdmissionPolicy": {"metadata": {"name": "a"}, "spec": POLICY},
     "ValidatingAdmissionPolicyBinding": {
         "metadata": {"name": "a"},
