@@ -55,6 +55,7 @@ def test_a_finalizer_holds_an_object_until_it_lets_go() -> None:
         (pod(phase="Succeeded"), PLAIN),
         (pod(phase="Failed"), PLAIN),
         (pod(), DeleteOptions(grace_period_seconds=0)),
+        (pod(grace=0), DeleteOptions()),
     ],
 )
 def test_a_pod_with_nothing_to_stop_is_gone_at_once(victim: Pod, options: DeleteOptions) -> None:
@@ -62,7 +63,7 @@ def test_a_pod_with_nothing_to_stop_is_gone_at_once(victim: Pod, options: Delete
 
 
 @pytest.mark.parametrize(
-    ("grace", "asked", "seconds"), [(10, None, 10), (None, None, 30), (0, None, 1), (10, 60, 60), (10, 1, 1)]
+    ("grace", "asked", "seconds"), [(10, None, 10), (None, None, 30), (0, 5, 5), (10, 60, 60), (10, 1, 1)]
 )
 def test_a_pod_on_a_node_gets_its_grace(grace: int | None, asked: int | None, seconds: int) -> None:
     held = marked(pod(grace=grace), DeleteOptions(grace_period_seconds=asked))
