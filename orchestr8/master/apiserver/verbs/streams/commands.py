@@ -1,9 +1,9 @@
 """Implement exec and attach: connect the input and output of a command or container to a client.
 
 The client uses a WebSocket whose messages start with a channel number: 0 stdin, 1 stdout, 2 stderr, 3 the final Status,
-4 the size of the terminal; version 5 adds 255, which closes a channel. The worker that runs the pod is at the other
-end.
-Source: Kubernetes, v4.channel.k8s.io and v5.channel.k8s.io.
+4 the size of the terminal; version 5 adds 255, which closes a channel. Before version 4, channel 3 has
+the text of an error, or nothing. The worker that runs the pod is at the other end.
+Source: Kubernetes, channel.k8s.io, v4.channel.k8s.io and v5.channel.k8s.io.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.messages import (
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.apiserver.verbs import writes
+from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import (
     check_not_completed,
     check_started,
@@ -36,7 +37,9 @@ from orchestr8.master.apiserver.verbs.streams.pods import (
 )
 from orchestr8.master.apiserver.verbs.streams.spdy_streams import SpdyChannels
 
-SUBPROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
+_OVER_SPDY = ("v4.channel.k8s.io",)
+_WITH_STATUS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
+SUBPROTOCOLS = (*_WITH_STATUS, "channel.k8s.io", "base64.channel.k8s.io")
 _STDIN, _ERROR, _RESIZE, _CLOSE = 0, 3, 4, 255
 _OUTPUT = {"stdout": b"\x01", "stderr": b"\x02"}
 
@@ -95,24 +98,30 @@ def _requested_channels(request: Request, outputs: bool) -> dict[str, bool]:
 def _stream_response(
     deps: ApiDeps, node: str, method: str, params: dict[str, Any], request: Request, command: str
 ) -> SocketResponse:
-    protocol = choose_subprotocol(request, SUBPROTOCOLS[1:] if request.spdy else SUBPROTOCOLS, command)
+    protocol = choose_subprotocol(request, _OVER_SPDY if request.spdy else SUBPROTOCOLS, command)
 
     channels: ClientSocket | None = None
 
     async def run(socket: ClientSocket) -> None:
         nonlocal channels
-        channels = SpdyChannels(socket) if request.spdy else socket
+        channels = SpdyChannels(socket) if request.spdy else decoded(socket, protocol)
         try:
             async with deps.sessions.open_stream(node, method, params) as stream:
                 status = await _relay(channels, stream)
         except Orchestr8Error as error:
             status = status_of(error)
         if status is not None:
-            await channels.send(bytes((_ERROR,)) + codec.encode(status))
+            await send_status(channels, status)
+
+    async def send_status(socket: ClientSocket, status: Status) -> None:
+        if request.spdy or protocol in _WITH_STATUS:
+            await socket.send(bytes((_ERROR,)) + codec.encode(status))
+        elif status.status != "Success":
+            await socket.send(bytes((_ERROR,)) + (status.message or "").encode())
 
     async def report_end(error: Orchestr8Error) -> None:
         if channels is not None:
-            await channels.send(bytes((_ERROR,)) + codec.encode(status_of(error)))
+            await send_status(channels, status_of(error))
 
     return SocketResponse(run, protocol, report_end)
 

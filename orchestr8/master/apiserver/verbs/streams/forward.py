@@ -21,11 +21,12 @@ from orchestr8.master.apiserver.pod_connections import Connect, Receive, Send, c
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.streams import spdy_streams
+from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol, is_port, node_of
 
 SPDY_TUNNEL = "SPDY/3.1+portforward.k8s.io"
 SPDY_ONLY = "portforward.k8s.io"  # SPDY without a WebSocket around it
-CHANNELS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
+CHANNELS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 _CLOSE = 255
 _QUEUED_MESSAGES = 4
 
@@ -50,7 +51,7 @@ async def forward(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
         if protocol in (SPDY_TUNNEL, SPDY_ONLY):
             await spdy_streams.serve_port_forward(socket, to_port)
         else:
-            await _serve_channels(socket, to_port, ports)
+            await _serve_channels(decoded(socket, protocol), to_port, ports)
 
     return SocketResponse(run, protocol)
 
@@ -88,7 +89,7 @@ async def _serve_channels(socket: ClientSocket, connect: Connect, ports: Sequenc
                         await queues[message[0] // 2][0].send(message[1:])
                     except (trio.BrokenResourceError, trio.ClosedResourceError):
                         continue  # only this connection has ended
-        except ClientGone:
+        except (ClientGone, BadRequest):
             pass
         reading.cancel_scope.cancel()
 
@@ -107,7 +108,7 @@ async def _serve_channels(socket: ClientSocket, connect: Connect, ports: Sequenc
         try:
             if failure := await connect(port, receive, send):
                 await socket.send(bytes((2 * index + 1,)) + f"error forwarding port {port}: {failure}".encode())
-        except ClientGone:
+        except* ClientGone:
             reading.cancel_scope.cancel()
         finally:
             incoming.close()

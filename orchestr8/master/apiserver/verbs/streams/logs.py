@@ -1,4 +1,4 @@
-"""Stream the logs of a container from the pod's worker: as plain text, or over a WebSocket in binary messages."""
+"""Stream the logs of a container from the pod's worker: as plain text, or over a WebSocket in messages."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ from orchestr8.master.apiserver.messages import (
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs import writes
+from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import check_started, choose_subprotocol, container_of, node_of
 
-_SUBPROTOCOLS = ("binary.k8s.io",)
+_SUBPROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
 
 async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> StreamResponse | SocketResponse:
@@ -61,7 +62,7 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
 
         async def outward() -> None:
             with suppress(ClientGone, Orchestr8Error):  # the protocol has no message for an error
-                await run(socket.send)
+                await run(decoded(socket, protocol).send)
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
@@ -72,5 +73,6 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
             nursery.cancel_scope.cancel()
 
     if request.upgrade:
-        return SocketResponse(run_socket, choose_subprotocol(request, _SUBPROTOCOLS, "log"))
+        protocol = choose_subprotocol(request, _SUBPROTOCOLS, "log")
+        return SocketResponse(run_socket, protocol)
     return StreamResponse(run, content_type=TEXT)

@@ -151,6 +151,7 @@ class _Tunnel:
         self._nursery = nursery
         self._by_request: dict[str, _Connection] = {}
         self._by_stream: dict[int, _Connection] = {}
+        self._sending = trio.StrictFIFOLock()
         self._limiter = trio.CapacityLimiter(limits.PORT_FORWARD_CONNECTIONS)
 
     async def take(self, event: spdy.Event) -> None:
@@ -164,7 +165,11 @@ class _Tunnel:
                 if connection is not None:
                     connection.scope.cancel()
             case spdy.Ping():
-                await self._socket.send(self._writer.ping(event.number))
+                await self._send(self._writer.ping(event.number))
+
+    async def _send(self, frame: bytes) -> None:
+        async with self._sending:  # without a WebSocket around it, nothing else keeps connections from writing at once
+            await self._socket.send(frame)
 
     async def _open(self, event: spdy.SynStream) -> None:
         headers = event.headers
@@ -172,9 +177,11 @@ class _Tunnel:
         existing = self._by_request.get(request)
         too_many = existing is None and len(self._by_request) >= limits.PORT_FORWARD_WAITING
         valid = kind in ("error", "data") and is_port(port)
+        if existing is not None and (existing.error if kind == "error" else existing.data):
+            valid = False  # a connection has one stream of each type
         if not valid or too_many or event.stream in self._by_stream:
             status = spdy.REFUSED_STREAM if valid else spdy.PROTOCOL_ERROR
-            await self._socket.send(self._writer.reset(event.stream, status))
+            await self._send(self._writer.reset(event.stream, status))
             return
         connection = existing if existing is not None else _Connection(int(port))
         self._by_request[request] = self._by_stream[event.stream] = connection
@@ -182,7 +189,7 @@ class _Tunnel:
             connection.error = event.stream
         else:
             connection.data = event.stream
-        await self._socket.send(self._writer.reply(event.stream))
+        await self._send(self._writer.reply(event.stream))
         if existing is not None and connection.error and connection.data:
             self._nursery.start_soon(self._run, request, connection)
 
@@ -200,18 +207,18 @@ class _Tunnel:
 
     async def _run(self, request: str, connection: _Connection) -> None:
         async def send(data: bytes) -> None:
-            await self._socket.send(self._writer.data(connection.data, data))
+            await self._send(self._writer.data(connection.data, data))
 
         failure = ""
         try:
             with connection.scope:
                 async with self._limiter:
                     failure = await self._connect(connection.port, connection.receive, send)
-                await self._socket.send(self._writer.data(connection.data, b"", last=True))
+                await self._send(self._writer.data(connection.data, b"", last=True))
             # The error stream also ends after a reset of the data stream: kubectl always waits for its end.
             message = f"error forwarding port {connection.port}: {failure}" if failure else ""
-            await self._socket.send(self._writer.data(connection.error, message.encode(), last=True))
-        except ClientGone:
+            await self._send(self._writer.data(connection.error, message.encode(), last=True))
+        except* ClientGone:
             self._nursery.cancel_scope.cancel()
         finally:
             connection.close()

@@ -1,14 +1,15 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode, b64encode
 from collections.abc import Callable
 from typing import Any
 
 import msgspec
 import pytest
 
-from orchestr8.api import kinds
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api import codec, kinds
+from orchestr8.api.meta import ObjectMeta, Status
 from orchestr8.api.pods.container import Container
 from orchestr8.api.pods.pod import (
     ContainerState,
@@ -232,6 +233,46 @@ async def test_output_comes_on_its_channel_and_the_end_on_the_third() -> None:
     assert socket.heard[2][:1] == b"\x03"
     assert len(socket.heard) == 3
     assert (status["kind"], status["status"]) == ("Status", "Success")
+
+
+FAILED = b"command terminated with non-zero exit code: exit status 3"
+
+
+@pytest.mark.parametrize(
+    ("protocol", "code", "typed", "heard"),
+    [
+        ("channel.k8s.io", 0, b"\x00in", [b"\x01out"]),
+        ("channel.k8s.io", 3, b"\x00in", [b"\x01out", b"\x03" + FAILED]),
+        ("", 3, b"\x00in", [b"\x01out", b"\x03" + FAILED]),
+        ("base64.channel.k8s.io", 0, b"0aW4=", [b"1b3V0"]),
+        ("base64.channel.k8s.io", 3, b"0aW4=", [b"1b3V0", b"3" + b64encode(FAILED)]),
+        ("v4.base64.channel.k8s.io", 0, b"0aW4=", [b"1b3V0", b"3" + b64encode(codec.encode(Status(status="Success")))]),
+    ],
+)
+async def test_the_older_protocols_and_base64_are_spoken(
+    protocol: str, code: int, typed: bytes, heard: list[bytes]
+) -> None:
+    worker, socket = FakeWorker({"channel": "stdout", "data": b"out"}, quiet=True), FakeSocket(typed)
+    worker.replies["channel"] = {"exit_code": code}
+    answer = await execute_(deps(state_with(pod()), worker), target("exec"), exec_request(offered=protocol))
+    await answer.run(socket)
+    assert (answer.subprotocol, socket.heard, worker.heard) == (protocol, heard, [{"channel": "stdin", "data": b"in"}])
+
+
+async def test_input_that_is_not_base64_ends_the_command_with_the_reason() -> None:
+    socket, request = FakeSocket(b"0a"), exec_request(offered="base64.channel.k8s.io")
+    answer = await execute_(deps(state_with(pod()), FakeWorker(quiet=True)), target("exec"), request)
+    await answer.run(socket)
+    assert socket.heard[0][:1] == b"3" and b"not base64" in b64decode(socket.heard[0][1:])
+
+
+async def test_a_log_comes_in_base64_to_who_asks_so() -> None:
+    socket = FakeSocket()
+    request = Request("GET", "/", Query.parse(""), {"sec-websocket-protocol": "base64.binary.k8s.io"}, upgrade=True)
+    answer = await logs(deps(state_with(pod()), FakeWorker(b"one\n")), target("log"), request)
+    assert isinstance(answer, SocketResponse)
+    await answer.run(socket)
+    assert socket.heard == [b"b25lCg=="]
 
 
 async def test_a_command_that_fails_tells_its_exit_code_as_a_cause() -> None:

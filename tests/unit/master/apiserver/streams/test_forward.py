@@ -14,7 +14,7 @@ from trio.testing import MockClock
 from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.errors import BadRequest, Unavailable
-from orchestr8.master.apiserver.messages import HttpError, Query, Request
+from orchestr8.master.apiserver.messages import ClientGone, HttpError, Query, Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.streams import spdy
 from orchestr8.master.apiserver.verbs.streams.forward import SPDY_TUNNEL, forward
@@ -211,6 +211,38 @@ async def test_when_the_client_leaves_nothing_of_it_is_left(autojump_clock: Mock
         client.say(0, b"x")
         await client.until(lambda: client.got[3] == b"x")
     assert workers.open_now == 0
+
+
+@pytest.mark.parametrize("over_spdy", [True, False])
+async def test_a_client_that_is_gone_in_the_middle_of_an_answer_is_no_error(
+    over_spdy: bool, autojump_clock: MockClock
+) -> None:
+    class Vanishing(Kubectl):
+        async def send(self, message: bytes) -> None:
+            if message.endswith(b"answer"):
+                raise ClientGone
+
+    client, workers = Vanishing(), Echo()
+    async with forwarding(
+        client, workers, request() if over_spdy else request("v4.channel.k8s.io", "ports=80")
+    ) as closed:
+        if over_spdy:
+            client.open(0)
+            client.say(0, b"answer")
+        else:
+            client.record(b"\x00answer")
+        await closed.wait()
+    assert len(workers.opened) == 1 and workers.open_now == 0
+
+
+async def test_a_third_stream_of_one_connection_is_refused(autojump_clock: MockClock) -> None:
+    client, workers = Kubectl(), Echo()
+    async with forwarding(client, workers, request()):
+        client.open(0)
+        client.record(client.writer.open(5, {"streamtype": "data", "port": "80", "requestid": "0"}))
+        client.say(0, b"x")
+        await client.until(lambda: client.reset == {5} and client.got[3] == b"x")
+    assert len(workers.opened) == 1
 
 
 async def test_a_client_that_breaks_the_protocol_is_let_go(autojump_clock: MockClock) -> None:
