@@ -288,7 +288,7 @@ class NodeService:
         return decided
 
     def _event_step(self, view: View, said: EventReport, node: str, now: dt.datetime) -> TransactionStep | None:
-        return event_write(view, said, component="worker", host=node, now=now, uid=self._names.uid())
+        return event_write(view, said, component="kubelet", host=node, now=now, uid=self._names.uid())
 
     def _check_registered(self, name: str) -> None:
         if self._store.view().get(Node, "", name) is None:

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.worker.cgroups import ControlGroup
+from orchestr8.worker.cgroups import ROOT, ControlGroup
 
 UNCONFINED = "unconfined"
 
@@ -135,11 +135,13 @@ class ProcessLimits(msgspec.Struct, frozen=True, kw_only=True):
 
     Podman's own defaults are above what a confined root may set, and then no container starts at all. So never ask for
     more. ``rlimits`` maps names to values that must be set, soft and hard alike. No ``oom_score_adj`` below
-    ``oom_score_min`` is allowed.
+    ``oom_score_min`` is allowed. With ``oom_groups`` the kernel can kill all processes of a container together when it
+    runs out of memory, which takes control groups of version 2.
     """
 
     rlimits: dict[str, int]
     oom_score_min: int
+    oom_groups: bool = False
 
 
 def process_limits() -> ProcessLimits:
@@ -153,4 +155,5 @@ def process_limits() -> ProcessLimits:
     return ProcessLimits(
         rlimits={name: min(value, _RLIMIT_MAX) for name, value in hard.items() if value != resource.RLIM_INFINITY},
         oom_score_min=_OOM_SCORE_MIN if powerful else int(Path("/proc/self/oom_score_adj").read_text()),
+        oom_groups=(ROOT / "cgroup.controllers").exists(),
     )

@@ -89,6 +89,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits)
         LABEL_CONTAINER_NAME: spec.name,
         LABEL_CONTAINER_ATTEMPT: str(spec.attempt),
     }
+    together = {"unified": {"memory.oom.group": "1"}} if limits.oom_groups else {}
     body: dict[str, Any] = {
         "name": f"o8-{sandbox.pod_uid}-{spec.name}-{spec.attempt}",
         "pod": sandbox.id,
@@ -109,7 +110,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits)
             }
             for mount in spec.mounts
         ],
-        "resource_limits": {"pids": {"limit": max(spec.pids_limit, 0)}, **oci_resources(spec.limits)},
+        "resource_limits": {"pids": {"limit": max(spec.pids_limit, 0)}, **oci_resources(spec.limits), **together},
         "r_limits": [{"type": name, "soft": value, "hard": value} for name, value in limits.rlimits.items()],
         "oom_score_adj": max(spec.oom_score_adj, limits.oom_score_min),
         "terminal": spec.tty,

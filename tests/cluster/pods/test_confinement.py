@@ -23,6 +23,7 @@ from tests.cluster.space import Space
 STATUS = "cat /proc/1/status"
 PROFILE = '{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO"}]}'
 SCORE = "cat /proc/1/oom_score_adj /sys/fs/cgroup/pids/pids.max /sys/fs/cgroup/pids.max 2>/dev/null; true"
+QUOTA = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null; true"
 SECOND = container("sleep 30", name="second")
 SERVES = "timeout 1 httpd -f -p 80; [ $? = 143 ] && echo bind ok"
 PING = "import socket; socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP); print('ping ok')"
@@ -32,6 +33,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "burstable": (SCORE, {"resources": {"requests": {"memory": "1Gi"}}}, {}),
     "guaranteed": (SCORE, {"resources": {"limits": {"memory": "32Mi", "cpu": "50m"}}}, {}),
     "plain": (f"{STATUS}; mount | grep ' /proc'; hostname; cat /etc/hosts", {}, {}),
+    "least-cpu": (QUOTA, {"resources": {"limits": {"cpu": "5m"}}}, {}),
     "open-files": ("ulimit -Sn; ulimit -Hn", {}, {}),
     "on-host": (
         "hostname; cat /etc/hosts; ps; ls -l /proc/1/ns /proc/self/ns",
@@ -169,6 +171,10 @@ def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbi
     allowed = output(cluster, here, "setuid")
     assert allowed.startswith("0\n") and "1 packets received" in allowed
     assert output(cluster, here, "setuid", "forbidden").endswith("refused\n")
+
+
+def test_a_cpu_limit_below_the_kernels_least_gets_that(said: dict[str, str]) -> None:
+    assert said["least-cpu"].split()[0] == "1000"
 
 
 def test_a_container_may_open_as_many_files_as_the_node_can_give(said: dict[str, str]) -> None:

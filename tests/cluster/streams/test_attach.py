@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 
+from tests.cluster.api import until
 from tests.cluster.clients.objects import IMAGE, pod
 from tests.cluster.clients.programs import Program
 
@@ -20,6 +22,14 @@ def test_run_gives_a_container_what_is_piped_into_it_and_shows_its_output(kubect
     for program in (kubectl, cli):
         assert program(*words, stdin="many words\n").stdout.startswith("MANY WORDS\n")
         program("wait", "--for=delete", "pod/upper")
+
+
+def test_a_client_that_leaves_the_input_open_goes_when_its_own_ends(kubectl: Program, cli: Program) -> None:
+    for program, name in ((kubectl, "first"), (cli, "second")):
+        words = ("run", "-i", "--attach", "--leave-stdin-open", "--restart=OnFailure", f"--image={IMAGE}", name)
+        program(*words, "--", "sh", "-c", "cat; echo closed", stdin="word\n")
+        until("it has read", partial(kubectl.out, "logs", name), holds=lambda log: log == "word")
+        assert kubectl.out("get", "pod", name, "-o", "jsonpath={.status.phase}") == "Running"
 
 
 def test_run_ends_as_the_container_does(cli: Program) -> None:

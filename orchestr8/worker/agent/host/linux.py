@@ -11,22 +11,18 @@ import platform
 import re
 import shutil
 import socket
-import ssl
-import string
 import subprocess
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
-from urllib.parse import quote
 
-import h11
 import trio
 
 from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
-from orchestr8.worker.agent.host import grpc_health, measure, own_images
+from orchestr8.worker.agent.host import grpc_health, http_probe, measure, own_images
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.blobs import FolderBlobs
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices
@@ -38,7 +34,6 @@ from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 T = TypeVar("T")
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "ppc64le": "ppc64le"}
-_BODY_BYTES_MAX = 10 * 1024
 _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
     PROXY_IMAGE: own_images.proxy_image,
     own_images.EXAMPLE_IMAGE: own_images.example_image,
@@ -133,10 +128,10 @@ class LinuxHost:
 
     async def grpc_health(self, host: str, port: int, service: str) -> None:
         try:
-            async with await _connect(host, port) as stream:
+            async with await http_probe.connect(host, port) as stream:
                 problem = await grpc_health.check(stream, f"{host}:{port}", service)
         except OSError as error:
-            raise ProbeFailed(f"grpc {host}:{port}: {_reason(error)}") from error
+            raise ProbeFailed(f"grpc {host}:{port}: {http_probe.failure_reason(error)}") from error
         except (grpc_health.BadAnswer, trio.BrokenResourceError) as error:
             raise ProbeFailed(f"grpc {host}:{port}: {error}") from error
         if problem:
@@ -144,29 +139,16 @@ class LinuxHost:
 
     async def tcp_connect(self, host: str, port: int) -> None:
         try:
-            stream = await _connect(host, port)
+            stream = await http_probe.connect(host, port)
         except OSError as error:
-            raise ProbeFailed(f"dial tcp {host}:{port}: {_reason(error)}") from error
+            raise ProbeFailed(f"dial tcp {host}:{port}: {http_probe.failure_reason(error)}") from error
         await stream.aclose()
 
     async def answers_ping(self, ip: str) -> bool:
         return await ping.is_reachable(ip)
 
     async def http_get(self, request: HttpRequest) -> tuple[int, str]:
-        try:
-            stream: trio.abc.Stream = await _connect(request.host, request.port)
-        except OSError as error:
-            raise ProbeFailed(f"Get {_url(request)}: {_reason(error)}") from error
-        if request.scheme == "https":
-            context = ssl.create_default_context()
-            context.check_hostname = False  # a probe asks whether it serves, not who it is; as in Kubernetes
-            context.verify_mode = ssl.CERT_NONE
-            stream = trio.SSLStream(stream, context, https_compatible=True)
-        async with stream:
-            try:
-                return await _exchange(stream, request)
-            except (trio.BrokenResourceError, h11.ProtocolError, ssl.SSLError) as error:
-                raise ProbeFailed(f"Get {_url(request)}: {error or 'connection reset'}") from error
+        return await http_probe.get(request)
 
     async def _thread(self, function: Callable[..., T], *arguments: Any) -> T:
         return await trio.to_thread.run_sync(functools.partial(function, *arguments), limiter=self._limiter)
@@ -184,36 +166,6 @@ async def open_host(state: Path, run: Path, chance: Random) -> LinuxHost:
     await trio.to_thread.run_sync(files.prepare)
     await trio.to_thread.run_sync(volumes.prepare)
     return LinuxHost(state, files, volumes)
-
-
-async def _connect(host: str, port: int) -> trio.SocketStream:
-    """Connect to a port. Raises OSError, also for a host that cannot be a name."""
-    try:
-        return await trio.open_tcp_stream(host, port)
-    except ValueError as error:
-        raise OSError(f"{host!r} is no host name") from error
-
-
-async def _exchange(stream: trio.abc.Stream, request: HttpRequest) -> tuple[int, str]:
-    headers = {"Host": f"{request.host}:{request.port}", "User-Agent": "kube-probe/1.34", "Accept": "*/*"}
-    headers |= {name.title(): value for name, value in request.headers} | {"Connection": "close"}
-    connection = h11.Connection(h11.CLIENT)
-    target = quote(request.path, safe=string.punctuation)  # what is escaped already stays so
-    lines = [(name.encode(), value.encode()) for name, value in headers.items()]
-    data = connection.send(h11.Request(method="GET", target=target, headers=lines))
-    await stream.send_all((data or b"") + (connection.send(h11.EndOfMessage()) or b""))
-    status, body = 0, bytearray()
-    while len(body) < _BODY_BYTES_MAX:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(bytes(await stream.receive_some(16 * 1024)))
-        elif isinstance(event, h11.InformationalResponse | h11.Response):
-            status = event.status_code
-        elif isinstance(event, h11.Data):
-            body += event.data
-        else:  # the end; or PAUSED, after which the server speaks another protocol
-            break
-    return status, body.decode(errors="replace")
 
 
 def _facts(state: Path) -> HostFacts:
@@ -245,19 +197,6 @@ def _text(path: str) -> str:
         return Path(path).read_text(errors="replace")
     except FileNotFoundError:
         return ""
-
-
-def _reason(error: OSError) -> str:
-    """Return why a connection failed. trio wraps the failed attempts, one per address, in a group below its own
-    error."""
-    inner: BaseException | None = error.__cause__
-    while isinstance(inner, BaseExceptionGroup):
-        inner = inner.exceptions[0]
-    return error.strerror or (inner.strerror if isinstance(inner, OSError) else None) or str(error)
-
-
-def _url(request: HttpRequest) -> str:
-    return f"{request.scheme}://{request.host}:{request.port}{request.path}"
 
 
 def ssh_ports_in(texts: Iterable[str]) -> frozenset[int]:

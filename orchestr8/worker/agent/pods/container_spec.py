@@ -24,6 +24,7 @@ from orchestr8.worker.runtime.isolation import ResourceLimits
 _LOG_FILE = "10Mi"
 _SHARES_PER_CORE = 1024
 _SHARES_MIN = 2
+_CPU_MILLIS_MIN = 10  # the kernel's shortest quota is 1 ms of each 100
 _OOM_SCORE_GUARANTEED = -997
 _OOM_SCORE_BEST_EFFORT = 1000
 _NOTHING = ResourceRequirements()
@@ -87,9 +88,10 @@ def limits_of(pod: Pod, container: Container) -> ResourceLimits:
     limits = {**shared.limits, **own.limits}
     cpu_request = own.requests.get("cpu") or own.limits.get("cpu")
     millis = quantity.cpu_millis(cpu_request) if cpu_request else _share(pod, container, "cpu")
+    ceiling = quantity.cpu_millis(limits.get("cpu", "0"))
     return ResourceLimits(
         memory_bytes=quantity.memory_bytes(limits.get("memory", "0")),
-        cpu_millis=quantity.cpu_millis(limits.get("cpu", "0")),
+        cpu_millis=max(ceiling, _CPU_MILLIS_MIN) if ceiling else 0,
         cpu_shares=max(_SHARES_MIN, millis * _SHARES_PER_CORE // 1000),
     )
 

@@ -22,7 +22,11 @@ from orchestr8.worker.runtime.base import ExecSpec, Runtime
 Attempt = Callable[[Probe], Awaitable[None]]
 ReportProbeState = Callable[[ProbeState], None]
 RecordProbeFailure = Callable[[str, str], None]
-OUTPUT_BYTES_MAX = 1024  # how much of a command's output or a body the event shows
+OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
+
+
+class ProbeErrored(ProbeFailed):
+    """The probe cannot be carried out, so it says nothing about the container."""
 
 
 class ContainerProbes:
@@ -84,11 +88,13 @@ def _has_probes(container: Container) -> bool:
 
 
 class ProbeCounts(msgspec.Struct, frozen=True):
-    """Results in a row; ``outcome`` is None until a threshold is reached the first time."""
+    """Results in a row; ``outcome`` is None until a threshold is reached the first time. ``errored``: the probe cannot
+    be carried out, and that has been told."""
 
     successes: int = 0
     failures: int = 0
     outcome: bool | None = None
+    errored: bool = False
 
 
 def count_result(tally: ProbeCounts, probe: Probe, success: bool) -> ProbeCounts:
@@ -169,6 +175,10 @@ async def _once(
     with trio.move_on_after(probe.timeout_seconds or 1) as scope:
         try:
             await attempt(probe)
+        except ProbeErrored as error:
+            if not tally.errored:
+                complain(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
+            return msgspec.structs.replace(tally, errored=True)
         except ProbeFailed as error:
             problem = error.message or "failed"
     if scope.cancelled_caught:
@@ -200,7 +210,7 @@ async def run_handler(
 
 
 def port_number(container: Container, port: int | str) -> int:
-    """Return the number of a port given by number or name. Raises ProbeFailed for a name that the container's ports
+    """Return the number of a port given by number or name. Raises ProbeErrored for a name that the container's ports
     lack."""
     if isinstance(port, int):
         return port
@@ -208,7 +218,7 @@ def port_number(container: Container, port: int | str) -> int:
         return int(port)
     named = next((declared.container_port for declared in container.ports if declared.name == port), None)
     if named is None:
-        raise ProbeFailed(f"container {container.name!r} has no port named {port!r}")
+        raise ProbeErrored(f"container {container.name!r} has no port named {port!r}")
     return named
 
 
@@ -233,6 +243,6 @@ async def _http_get(action: HTTPGetAction, container: Container, ip: str, host: 
         path=action.path or "/",
         headers=tuple((header.name, header.value) for header in action.http_headers),
     )
-    status, body = await host.http_get(request)
+    status, _ = await host.http_get(request)
     if not 200 <= status < 400:
-        raise ProbeFailed(f"HTTP probe failed with statuscode: {status} {body[:OUTPUT_BYTES_MAX]}".strip())
+        raise ProbeFailed(f"HTTP probe failed with statuscode: {status}")

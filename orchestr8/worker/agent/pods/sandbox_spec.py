@@ -27,6 +27,15 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.agent.environment import ConfigMissing
 
 HOSTS, RESOLV_CONF = "/etc/hosts", "/etc/resolv.conf"  # where these files are in a container
+_HOSTS_HEAD = (
+    "# Kubernetes-managed hosts file.",
+    "127.0.0.1\tlocalhost",
+    "::1\tlocalhost ip6-localhost ip6-loopback",
+    "fe00::0\tip6-localnet",
+    "fe00::0\tip6-mcastprefix",
+    "fe00::1\tip6-allnodes",
+    "fe00::2\tip6-allrouters",
+)
 HOSTNAME_CHARS = 64  # longer names are cut by the kernel
 _SERVERS_MAX = 3  # the C library reads no more of a resolv.conf
 USER_IDS_PER_POD = 65_536  # one pod's ids are 0 to 65535 inside it
@@ -71,15 +80,14 @@ def hostname(pod: Pod, node_hostname: str, domain: str = OWN_DOMAIN) -> str:
 def hosts_file(pod: Pod, ips: tuple[str, ...], node_hosts: str, domain: str = OWN_DOMAIN) -> bytes:
     """Return the pod's /etc/hosts. It has nothing of the node's own file unless the pod is on the node's network."""
     if pod.spec.host_network:
-        lines = node_hosts.splitlines()
+        lines = ["# Kubernetes-managed hosts file (host network).", *node_hosts.splitlines()]
     else:
         full = "" if pod.spec.hostname_override else fqdn(pod, domain)
         names = "\t".join(_words((full, pod.spec.hostname_override or short_name(pod))))
-        lines = ["127.0.0.1\tlocalhost", "::1\tlocalhost ip6-localhost ip6-loopback"]
-        lines += [f"{ip}\t{names}" for ip in ips]
-    lines += [
-        f"{alias.ip}\t{' '.join(_words(alias.hostnames))}" for alias in pod.spec.host_aliases if _words([alias.ip])
-    ]
+        lines = [*_HOSTS_HEAD, *(f"{ip}\t{names}" for ip in ips)]
+    aliases = ["\t".join((alias.ip, *_words(alias.hostnames))) for alias in pod.spec.host_aliases if _words([alias.ip])]
+    if aliases:
+        lines += ["", "# Entries added by HostAliases.", *aliases]
     return ("\n".join(lines) + "\n").encode()
 
 

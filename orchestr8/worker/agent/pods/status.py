@@ -16,7 +16,6 @@ from orchestr8.api.pods.pod import (
     ContainerStateTerminated,
     ContainerStateWaiting,
     ContainerStatus,
-    EphemeralContainer,
     HostIP,
     Pod,
     PodCondition,
@@ -29,7 +28,6 @@ from orchestr8.api.status import transition_time
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_order import (
-    current_init_container,
     is_initialized,
     terminal_phase,
     will_restart,
@@ -226,12 +224,12 @@ def _container_status(pod: Pod, container: Container, observed: ObservedPod, now
         container_id=f"{CONTAINER_ID_PREFIX}{latest.id}" if latest is not None else None,
         ready=done if ends else latest is not None and is_ready(latest, observed),
         started=started,
-        restart_count=latest.attempt if latest is not None else 0,
+        restart_count=_restart_count(latest),
         state=current,
         allocated_resources=_allocated_requests(container.resources),
         resources=_applied_resources(observed, latest, container),
         stop_signal=container.lifecycle.stop_signal if container.lifecycle is not None else None,
-        last_state=ContainerState(terminated=_terminated(last, observed)) if last is not None else None,
+        last_state=ContainerState(terminated=_terminated(last, observed) if last is not None else None),
     )
 
 
@@ -253,10 +251,15 @@ def _current(
             name = f"{container.name} pod={pod.metadata.name}_{pod.metadata.namespace}({pod.metadata.uid})"
             return _waiting(_CRASH_LOOP, f"back-off {seconds}s restarting failed container={name}")
         return ContainerState(terminated=_terminated(latest, observed))
-    init = current_init_container(pod, observed)
-    initializing = init is not None and init.name != container.name and not isinstance(container, EphemeralContainer)
-    reason = "PodInitializing" if initializing else "ContainerCreating"
+    reason = "PodInitializing" if pod.spec.init_containers else "ContainerCreating"
     return _waiting(reason, observed.pulls.get(container.name, ""))
+
+
+def _restart_count(latest: base.RuntimeContainer | None) -> int:
+    """Return how often the container was started again. An attempt that is only created does not count yet."""
+    if latest is None:
+        return 0
+    return max(latest.attempt - 1, 0) if latest.phase is ContainerPhase.CREATED else latest.attempt
 
 
 def _image_id(state: base.RuntimeContainer | None) -> str:

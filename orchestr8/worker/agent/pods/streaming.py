@@ -131,7 +131,8 @@ class _Served:
 
     async def attach(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         """Connect to the input and output of a container. The stream ends like a command that succeeded when the
-        container ends: how it ended is in the pod's status."""
+        container ends: how it ended is in the pod's status. As under containerd, it also ends with the client's input,
+        unless that ends the container's input too."""
         request = msgspec.convert(params, AttachParams)
         state = self._attempt(request.uid, request.container, previous=False)
         container = find_container(self._tasks[request.uid].pod, state.name)
@@ -145,7 +146,8 @@ class _Served:
         )
         try:
             async with self._runtime.attach(state.id, spec) as session, trio.open_nursery() as nursery:
-                nursery.start_soon(_take_input, session, stream)
+                detaches = spec.stdin and (spec.tty or not spec.stdin_once)
+                nursery.start_soon(_take_input, session, stream, nursery.cancel_scope if detaches else None)
                 await _give_output(session, stream, request)
                 nursery.cancel_scope.cancel()
             await stream.send({"exit_code": 0})
@@ -220,7 +222,9 @@ async def _pour(stream: MessageStream, connection: trio.abc.HalfCloseableStream)
         return  # the other direction tells; when the stream is gone the handler itself is cancelled
 
 
-async def _take_input(session: Attachment, stream: MessageStream) -> None:
+async def _take_input(
+    session: Attachment, stream: MessageStream, ends_with_input: trio.CancelScope | None = None
+) -> None:
     """Forward input until the master sends no more; whoever goes away takes the command along."""
     try:
         async for message in stream:
@@ -228,6 +232,8 @@ async def _take_input(session: Attachment, stream: MessageStream) -> None:
                 await session.send(bytes(message["data"]))
             elif message.get("stdin_closed"):
                 await session.send_eof()
+                if ends_with_input is not None:
+                    ends_with_input.cancel()
             elif message.get("resize"):
                 columns, rows = message["resize"]
                 await session.resize(int(columns), int(rows))

@@ -7,6 +7,7 @@ import datetime as dt
 import msgspec
 import pytest
 
+from orchestr8.api import codec
 from orchestr8.api.pods.pod import Pod, PodReadinessGate, PodStatus, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.worker.agent.pods import backoff
@@ -145,6 +146,23 @@ def test_while_init_containers_run_the_others_wait_for_them() -> None:
     assert reported.phase == "Pending" and conditions(reported)["Initialized"] == "False"
     current = reported.container_statuses[0].state
     assert current is not None and current.waiting is not None and current.waiting.reason == "PodInitializing"
+
+
+def test_all_containers_of_a_pod_with_init_containers_wait_as_initializing() -> None:
+    wanted = pod(init_containers=(container("init"),))
+    first, later = status(wanted, observed()), status(wanted, observed(state("init", phase="exited", code=0)))
+    waiting = (*first.init_container_statuses, *first.container_statuses, *later.container_statuses)
+    assert [codec.to_builtins(each)["state"] for each in waiting] == [{"waiting": {"reason": "PodInitializing"}}] * 3
+
+
+def test_a_restart_counts_when_the_container_runs() -> None:
+    ended = state(phase="exited", code=1)
+    seen = [observed(ended, state(attempt=1, phase=phase)) for phase in ("created", "running")]
+    assert [status(pod(), each).container_statuses[0].restart_count for each in seen] == [0, 1]
+
+
+def test_a_container_that_never_ended_has_an_empty_last_state() -> None:
+    assert codec.to_builtins(status(pod(), observed(state())).container_statuses[0])["lastState"] == {}
 
 
 def test_readiness_gates_hold_back_ready_but_not_the_containers() -> None:

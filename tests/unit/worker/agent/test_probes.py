@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -12,6 +13,7 @@ import pytest
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
+from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import ContainerPort, Probe
 from orchestr8.pki.encryption_keys import EncryptionKeys
@@ -19,7 +21,8 @@ from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.linux import LinuxHost
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from orchestr8.worker.agent.pods.probes import ProbeCounts, count_result, port_number
+from orchestr8.worker.agent.pods.observed import ProbeState
+from orchestr8.worker.agent.pods.probes import ProbeCounts, count_result, port_number, run_probes
 from tests.unit.worker.agent.world import container
 
 
@@ -73,6 +76,59 @@ async def test_an_answer_that_is_no_http_is_a_failed_probe(answer: bytes, host: 
     async with answering(answer) as port:
         with pytest.raises(ProbeFailed):
             await host.http_get(HttpRequest(scheme="http", host="127.0.0.1", port=port, path="/"))
+
+
+def redirect(location: str) -> bytes:
+    return f"HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n".encode()
+
+
+@pytest.mark.parametrize(("to_host", "status"), [("127.0.0.1", 503), ("127.0.0.2", 302)])
+async def test_a_redirect_is_followed_on_the_same_host_only(to_host: str, status: int, host: LinuxHost) -> None:
+    async with (
+        answering(b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n") as last,
+        answering(redirect(f"http://{to_host}:{last}/ready?full")) as first,
+    ):
+        assert await host.http_get(HttpRequest(scheme="http", host="127.0.0.1", port=first, path="/")) == (status, "")
+
+
+@pytest.mark.parametrize(
+    ("location", "why"),
+    [
+        ("again", "stopped after 10 redirects"),
+        ("ftp://127.0.0.1/", "cannot follow"),
+        ("//127.0.0.1:x", "cannot follow"),
+    ],
+)
+async def test_a_redirect_that_leads_nowhere_is_a_failed_probe(location: str, why: str, host: LinuxHost) -> None:
+    async with answering(redirect(location)) as port:
+        with pytest.raises(ProbeFailed, match=why):
+            await host.http_get(HttpRequest(scheme="http", host="127.0.0.1", port=port, path="/"))
+
+
+async def test_an_https_probe_loads_no_authorities(host: LinuxHost, monkeypatch: pytest.MonkeyPatch) -> None:
+    loaded: list[object] = []
+    for method in ("load_default_certs", "load_verify_locations", "set_default_verify_paths"):
+        monkeypatch.setattr(ssl.SSLContext, method, lambda *arguments: loaded.append(arguments))
+    async with answering(b"no TLS here") as port:
+        with pytest.raises(ProbeFailed, match="https://"):
+            await host.http_get(HttpRequest(scheme="https", host="127.0.0.1", port=port, path="/"))
+    assert loaded == []
+
+
+async def test_a_probe_of_an_undeclared_port_is_told_once_and_kills_nothing(autojump_clock: MockClock) -> None:
+    wanted = container(liveness_probe=Probe(failure_threshold=1))
+    states: list[ProbeState] = []
+    told: list[str] = []
+
+    async def attempt(probe: Probe) -> None:
+        port_number(wanted, "http")
+
+    with trio.move_on_after(100):
+        await run_probes(
+            wanted, ProbeState(container_id="1"), attempt, states.append, lambda _, text: told.append(text)
+        )
+    assert states == [ProbeState(container_id="1", started=True, ready=True)]
+    assert told == ["Liveness probe errored and resulted in unknown state: container 'main' has no port named 'http'"]
 
 
 async def test_a_closed_port_is_a_failed_probe(host: LinuxHost) -> None:

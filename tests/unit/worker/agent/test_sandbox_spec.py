@@ -45,10 +45,20 @@ def names(wanted: Pod) -> list[str]:
 @pytest.mark.conformance("DNS, cluster (/etc/hosts)", "Kubelet, hostAliases")
 def test_the_hosts_file_is_the_pods_own_with_its_aliases() -> None:
     aliases = (HostAlias(ip="10.1.1.1", hostnames=("db", "cache")),)
-    text = names(pod(host_aliases=aliases))
-    assert text[0] == "127.0.0.1\tlocalhost" and text[-2:] == ["10.0.0.1\tweb", "10.1.1.1\tdb cache"]
-    on_host = names(pod(host_network=True, host_aliases=aliases))
-    assert on_host == ["127.0.0.1\tlocalhost", "192.0.2.1\tnode", "10.1.1.1\tdb cache"]
+    added = ["", "# Entries added by HostAliases.", "10.1.1.1\tdb\tcache"]
+    assert names(pod(host_aliases=aliases)) == [  # the example of Kubernetes' page on /etc/hosts
+        "# Kubernetes-managed hosts file.",
+        "127.0.0.1\tlocalhost",
+        "::1\tlocalhost ip6-localhost ip6-loopback",
+        "fe00::0\tip6-localnet",
+        "fe00::0\tip6-mcastprefix",
+        "fe00::1\tip6-allnodes",
+        "fe00::2\tip6-allrouters",
+        "10.0.0.1\tweb",
+        *added,
+    ]
+    nodes_own = ["# Kubernetes-managed hosts file (host network).", "127.0.0.1\tlocalhost", "192.0.2.1\tnode"]
+    assert names(pod(host_network=True, host_aliases=aliases)) == [*nodes_own, *added]
 
 
 def test_a_subdomain_gives_a_full_name_that_may_be_the_host_name() -> None:

@@ -140,6 +140,8 @@ def test_a_container_is_asked_for_with_its_limits() -> None:
     assert body["oom_score_adj"] == 0, "a confined root may not lower it"
     assert body["mounts"][0]["options"] == ["rbind", "rprivate", "ro"] and body["restart_policy"] == "no"
     assert "entrypoint" not in body and "command" not in body, "the image's own would be lost"
+    body = translate.container_body(sandbox, spec, ProcessLimits(rlimits={}, oom_score_min=0, oom_groups=True))
+    assert body["resource_limits"]["unified"] == {"memory.oom.group": "1"}
 
 
 @pytest.mark.parametrize(
