@@ -8,6 +8,7 @@ Source: Kubernetes, "Managing Service Accounts", "Configure Service Accounts for
 from __future__ import annotations
 
 import datetime as dt
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -81,15 +82,34 @@ def verify_token(
     With ``since``, a token that was valid then is accepted although it has expired.
     """
     claims = bearer_tokens.verify(authority.certificate, text, since or now)
-    accepted = tuple(each for each in audiences if each in claims.audiences)
+    accepted = audiences if claims.audiences == audiences else tuple(filter(claims.audiences.__contains__, audiences))
     if not accepted:
         raise Unauthenticated(f"the token is for {', '.join(claims.audiences)}, not for {', '.join(audiences)}")
-    if claims.account is None:
-        return VerifiedToken(Identity(claims.user, claims.groups), accepted)
-    _check_objects_exist(claims.account, view, now)
-    return VerifiedToken(
-        Identity(claims.user, claims.groups, claims.account.serviceaccount.uid, _extra(claims)), accepted
+    identity, required = _meaning(claims)
+    for kind, namespace, object_id in required:
+        stored = view.stored(kind, namespace, object_id.name)
+        meta = stored.obj.metadata if stored is not None else None
+        if meta is None or meta.uid != object_id.uid:
+            raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is gone")
+        if meta.deletion_timestamp is not None and meta.deletion_timestamp + _DELETION_GRACE < now:
+            raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is being deleted")
+    return VerifiedToken(identity, accepted)
+
+
+@lru_cache(bearer_tokens.MOST_REMEMBERED)
+def _meaning(claims: bearer_tokens.BearerToken) -> tuple[Identity, list[tuple[str, str, TokenObject]]]:
+    """Return whom a token names, and the objects that must still exist, each with its kind and namespace."""
+    account = claims.account
+    if account is None:
+        return Identity(claims.user, claims.groups), []
+    bound = (
+        ("ServiceAccount", account.namespace, account.serviceaccount),
+        ("Pod", account.namespace, account.pod),
+        ("Secret", account.namespace, account.secret),
+        ("Node", "", account.node if account.pod is None else None),
     )
+    identity = Identity(claims.user, claims.groups, account.serviceaccount.uid, _extra(claims))
+    return identity, [(kind, scope, each) for kind, scope, each in bound if each is not None]
 
 
 def _account(account: ServiceAccount, reference: BoundObjectReference | None, view: View) -> ServiceAccountToken:
@@ -121,25 +141,6 @@ def _account(account: ServiceAccount, reference: BoundObjectReference | None, vi
     return ServiceAccountToken(
         namespace, account_id, pod=_object_id(bound), node=_object_id(node) if node is not None else None
     )
-
-
-def _check_objects_exist(account: ServiceAccountToken, view: View, now: dt.datetime) -> None:
-    namespace = account.namespace
-    required: list[tuple[type[Object], str, TokenObject | None]] = [
-        (ServiceAccount, namespace, account.serviceaccount),
-        (Pod, namespace, account.pod),
-        (Secret, namespace, account.secret),
-        (Node, "", account.node if account.pod is None else None),
-    ]
-    for cls, scope, object_id in required:
-        if object_id is None:
-            continue
-        obj: Any = view.get(cls, scope, object_id.name)
-        if obj is None or obj.metadata.uid != object_id.uid:
-            raise Unauthenticated(f"the token has ended: its {cls.__name__} {object_id.name} is gone")
-        deletion_time = obj.metadata.deletion_timestamp
-        if deletion_time is not None and deletion_time + _DELETION_GRACE < now:
-            raise Unauthenticated(f"the token has ended: its {cls.__name__} {object_id.name} is being deleted")
 
 
 def _extra(claims: bearer_tokens.BearerToken) -> dict[str, tuple[str, ...]]:

@@ -13,9 +13,7 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
-import functools
 import hashlib
-from dataclasses import dataclass
 from typing import Any, TypeVar
 
 import msgspec
@@ -90,7 +88,7 @@ def _decode(text: str) -> bytes:
 _PEOPLE = "orchestr8"
 ISSUER = "https://kubernetes.default.svc.cluster.local"  # of ServiceAccounts' tokens, and who they are for by default
 _CLOCKS_DIFFER_SECONDS = 60
-_MOST_REMEMBERED = 2_048  # tokens, each with about a kilobyte
+MOST_REMEMBERED = 2_048  # tokens, each with about a kilobyte
 
 
 class TokenObject(msgspec.Struct, frozen=True):
@@ -108,8 +106,7 @@ class ServiceAccountToken(msgspec.Struct, frozen=True, omit_defaults=True):
     node: TokenObject | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class BearerToken:
+class BearerToken(msgspec.Struct, frozen=True, cache_hash=True):
     """Hold what a token says.
 
     Only a ServiceAccount's token has ``audiences`` and a ``token_id``; a person's is for the API.
@@ -173,7 +170,13 @@ def sign(authority: Authority, bearer: BearerToken, now: dt.datetime, lifetime: 
 
 def verify(ca: Certificate, text: str, now: dt.datetime) -> BearerToken:
     """Return what a token says. Raise Unauthenticated unless this cluster signed it and it has not expired."""
-    bearer, expires, begins = _signed(ca, text)
+    signed = _remembered.get(text)
+    if signed is None or signed[0] is not ca:  # to hash or compare a certificate would cost more than all the rest
+        signed = (ca, *_signed(ca, text))
+        if len(_remembered) >= MOST_REMEMBERED:
+            _remembered.clear()
+        _remembered[text] = signed
+    _, bearer, expires, begins = signed
     now_seconds = now.timestamp()
     if now_seconds >= expires:
         raise Unauthenticated("the bearer token has expired: ask for a new one")
@@ -182,13 +185,13 @@ def verify(ca: Certificate, text: str, now: dt.datetime) -> BearerToken:
     return bearer
 
 
-@functools.lru_cache(_MOST_REMEMBERED)
-def _signed(ca: Certificate, text: str) -> tuple[BearerToken, int, int]:
-    """Return what a token of this cluster says, and the seconds at which it ends and begins.
+# A client sends its token with every request, and to check the signature costs more than to answer most of them. What
+# a token says never changes, so it is remembered. Refusals are not, because anybody can cause any number of them.
+_remembered: dict[str, tuple[Certificate, BearerToken, int, int]] = {}
 
-    A client sends its token with every request, and to check the signature costs more than to answer most of them. What
-    a token says never changes, so it is remembered. Refusals are not, because anybody can cause any number of them.
-    """
+
+def _signed(ca: Certificate, text: str) -> tuple[BearerToken, int, int]:
+    """Return what a token of this cluster says, and the seconds at which it ends and begins."""
     claims = read_claims(ca, text, _Claims)
     if claims.iss == _PEOPLE and claims.account is None:
         return BearerToken(claims.sub, claims.groups), claims.exp, claims.nbf

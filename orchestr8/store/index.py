@@ -9,7 +9,8 @@ name).
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Any, TypeVar
 
 from orchestr8.api.network.service import Service
@@ -42,6 +43,9 @@ class NamespaceObjects:
         return map(self.objects.__getitem__, self.sorted_names)
 
 
+_NO_NAMESPACES: Mapping[str, NamespaceObjects] = {}
+
+
 class ObjectIndex:
     """Hold all objects: ``count`` of them, whose JSON takes ``json_bytes`` bytes."""
 
@@ -50,26 +54,31 @@ class ObjectIndex:
         self._by_node: dict[str, ObjectPaths] = {}
         self._by_owner: dict[str, ObjectPaths] = {}
         self._by_service_entry: dict[ServiceEntry, ObjectPaths] = {}
-        self._derived: dict[object, tuple[frozenset[str], Any]] = {}
+        self._derived: dict[object, Any] = {}
+        self._derived_from: dict[str, dict[object, None]] = {}  # by kind, the keys of what is derived from it
         self.count = 0
         self.json_bytes = 0
 
     # -- questions ------------------------------------------------------------------------------------
 
     def get(self, kind: str, namespace: str, name: str) -> StoredObject | None:
-        objects = self.namespace_objects(kind, namespace)
+        objects = self._by_kind.get(kind, _NO_NAMESPACES).get(namespace)
         return objects.objects.get(name) if objects is not None else None
 
     def namespace_objects(self, kind: str, namespace: str) -> NamespaceObjects | None:
-        namespaces = self._by_kind.get(kind)
-        return namespaces.get(namespace) if namespaces is not None else None
+        return self._by_kind.get(kind, _NO_NAMESPACES).get(namespace)
 
-    def in_order(self, kind: str, namespace: str | None) -> Iterator[StoredObject]:
-        """Return the objects of one kind by (namespace, name); ``namespace`` None means all namespaces."""
-        namespaces = self._by_kind.get(kind, {})
-        for each in sorted(namespaces) if namespace is None else (namespace,):
-            if each in namespaces:
-                yield from namespaces[each].in_order()
+    def in_order(self, kind: str, namespace: str | None) -> Iterable[StoredObject]:
+        """Return the objects of one kind by (namespace, name); ``namespace`` None means all namespaces.
+
+        Each write asks for a dozen kinds of which there is nothing, so that case costs least.
+        """
+        namespaces = self._by_kind.get(kind)
+        if not namespaces:
+            return ()
+        if namespace is not None:
+            return namespaces[namespace].in_order() if namespace in namespaces else ()
+        return chain.from_iterable(namespaces[each].in_order() for each in sorted(namespaces))
 
     def page(
         self, kind: str, namespace: str | None, after: tuple[str, str], limit: int
@@ -111,11 +120,13 @@ class ObjectIndex:
                 objects.extend(in_namespace.in_order())
         return objects
 
-    def derived(self, kinds: frozenset[str], name: object, make: Callable[[], _Made]) -> _Made:
-        """Return what ``make`` returned under that name, kept until an object of one of ``kinds`` changes."""
-        if name not in self._derived:
-            self._derived[name] = (kinds, make())
-        value: _Made = self._derived[name][1]
+    def derived(self, kinds: frozenset[str], make: Callable[[Any], _Made], argument: object) -> _Made:
+        """Return ``make(argument)``, which is kept under ``make`` until an object of one of ``kinds`` changes."""
+        if make not in self._derived:
+            self._derived[make] = make(argument)
+            for kind in kinds:
+                self._derived_from.setdefault(kind, {})[make] = None
+        value: _Made = self._derived[make]
         return value
 
     def _look_up(self, paths: Iterable[ObjectPath]) -> list[StoredObject]:
@@ -160,8 +171,8 @@ class ObjectIndex:
         return before
 
     def _drop_derived(self, kind: str) -> None:
-        for name in [name for name, (kinds, _) in self._derived.items() if kind in kinds]:
-            del self._derived[name]
+        for make in self._derived_from.pop(kind, ()):
+            self._derived.pop(make, None)
 
     def _add_to_indexes(self, siblings: NamespaceObjects, stored: StoredObject) -> None:
         path = (stored.kind, stored.namespace, stored.name)

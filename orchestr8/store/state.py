@@ -76,6 +76,7 @@ class State:
         self._results: OrderedDict[str, Result] = OrderedDict()
         self._fingerprint_sum = 0
         self._staging: StagedRestore | None = None
+        self._view: View | None = None  # index and history are only replaced together with the revision
 
     # -- writing --------------------------------------------------------------------------------------
 
@@ -240,7 +241,10 @@ class State:
     # -- reading --------------------------------------------------------------------------------------
 
     def view(self) -> View:
-        return View(self._index, self._history, self.revision, self.level)
+        view = self._view
+        if view is None or view.revision != self.revision or view.level != self.level:
+            view = self._view = View(self._index, self._history, self.revision, self.level)
+        return view
 
     def since(self, revision: int, at_most: int = limits.HISTORY_CHANGES) -> list[Change]:
         """Return the first changes after ``revision``, oldest first. Raise Expired."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import builtins
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
@@ -105,16 +105,17 @@ class View:
 
     def get(self, cls: type[T], namespace: str, name: str) -> T | None:
         """Return an object or None; ``namespace`` is "" for cluster scope."""
-        stored = self.stored(_kind(cls), namespace, name)
+        stored = self.stored(cls.__name__, namespace, name)
         return _as(cls, stored) if stored is not None else None
 
     def list(self, cls: type[T], namespace: str | None = None) -> builtins.list[T]:
         """Return the objects of a kind; ``namespace`` None means all namespaces."""
-        return [_as(cls, stored) for stored in self._in_order(_kind(cls), namespace)]
+        objects = self._in_order(cls.__name__, namespace)
+        return [_as(cls, stored) for stored in objects] if objects else []
 
     def matching(self, cls: type[T], namespace: str, selector: selectors.Selector) -> builtins.list[T]:
         """Return the objects of one namespace whose labels the selector accepts."""
-        return [_as(cls, stored) for stored in self.stored_matching(_kind(cls), namespace, selector)]
+        return [_as(cls, stored) for stored in self.stored_matching(cls.__name__, namespace, selector)]
 
     def pods_on(self, node: str) -> builtins.list[Pod]:
         """Return the pods bound to the node, including finished ones."""
@@ -175,7 +176,7 @@ class View:
 
         ``make`` may read no other kinds.
         """
-        return self._index.derived(kinds, make, lambda: make(self))
+        return self._index.derived(kinds, make, self)
 
     def at(self, revision: int) -> View:
         """Return the state as it was at ``revision``. Raise Expired when the history does not reach back that far."""
@@ -189,7 +190,7 @@ class View:
     def _services_under(self, entry: ServiceEntry) -> builtins.list[Service]:
         return [_as(Service, stored) for stored in self._index.services_under(entry)]
 
-    def _in_order(self, kind: str, namespace: str | None) -> Iterator[StoredObject]:
+    def _in_order(self, kind: str, namespace: str | None) -> Iterable[StoredObject]:
         return self._index.in_order(kind, namespace)
 
 
@@ -258,13 +259,13 @@ class PastView(View):
             if key.kind == kind and (namespace is None or key.namespace == namespace)
         }
 
-    def _in_order(self, kind: str, namespace: str | None) -> Iterator[StoredObject]:
+    def _in_order(self, kind: str, namespace: str | None) -> Iterable[StoredObject]:
         changed = self._changed(kind, namespace)
         if not changed:
             return self._index.in_order(kind, namespace)
         objects = [stored for stored in self._index.in_order(kind, namespace) if stored.key not in changed]
         objects.extend(stored for stored in changed.values() if stored is not None)
-        return iter(sorted(objects, key=_key))
+        return sorted(objects, key=_key)
 
 
 def _is_equality(requirement: selectors.Requirement) -> bool:
@@ -276,10 +277,7 @@ def _key(stored: StoredObject) -> Key:
 
 
 def _as(cls: type[T], stored: StoredObject) -> T:
-    if not isinstance(stored.obj, cls):
-        raise TypeError(f"{stored.key} holds a {type(stored.obj).__name__}, not a {cls.__name__}")
-    return stored.obj
-
-
-def _kind(cls: type[Object]) -> str:
-    return cls.__name__
+    obj = stored.obj
+    if not isinstance(obj, cls):
+        raise TypeError(f"{stored.key} holds a {type(obj).__name__}, not a {cls.__name__}")
+    return obj

@@ -67,7 +67,7 @@ def impersonate(identity: Identity, headers: Mapping[str, str], view: View) -> I
     Raises BadRequest and Forbidden.
     Source: Kubernetes, "User Impersonation".
     """
-    if not any(name.startswith("impersonate-") for name in headers):
+    if "\nimpersonate-" not in "\n".join(("", *headers)):  # no name of a header has a line break
         return identity
     user, uid = headers.get(_USER, ""), headers.get(_UID, "")
     groups = _values(headers.get(_GROUP, ""))

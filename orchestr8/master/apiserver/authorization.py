@@ -8,9 +8,11 @@ controllers/default_roles.py.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
+
+import msgspec
 
 from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
@@ -27,13 +29,29 @@ from orchestr8.rpc.service import NODES
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
+_REMEMBERED, _REMEMBERED_CHARS = 2_048, 512  # allowed kinds of requests, and the length of each
 _SCANNED_RULES = 32  # up to so many rules, a scan is faster than an index
 
 
 def check(identity: Identity, attributes: Attributes, view: View) -> None:
     """Raise Forbidden, naming the user and the action, unless the request is allowed."""
+    # Clients ask for the same again and again. What a rule allows without a name, it allows for every name.
+    allowed, wanted = view.derived(_KINDS, _nothing_allowed_yet), attributes
+    key = identity.user, identity.groups, wanted.verb, wanted.group, wanted.resource, wanted.subresource
+    if (key, wanted.namespace) in allowed:
+        return
     if not is_allowed(identity, attributes, view):
         raise Forbidden(refusal_message(identity, attributes, view))
+    nameless = msgspec.structs.replace(attributes, name="")
+    if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
+        if len(allowed) >= _REMEMBERED:
+            allowed.clear()
+        if len(repr(key)) + len(wanted.namespace) <= _REMEMBERED_CHARS:
+            allowed.add((key, wanted.namespace))
+
+
+def _nothing_allowed_yet(_view: View) -> set[Hashable]:
+    return set()
 
 
 def is_allowed(identity: Identity, attributes: Attributes, view: View) -> bool:

@@ -13,6 +13,7 @@ import trio.testing
 from orchestr8 import limits
 from orchestr8.client import access
 from orchestr8.master.apiserver.messages import ClientCertificate
+from tests.cluster.api import until
 from tests.unit.master.apiserver.local_api import ADMIN, Api
 from tests.unit.master.apiserver.samples import DEPLOYMENTS, PODS, deployment, pod
 
@@ -32,7 +33,9 @@ async def test_who_cannot_be_told_is_not_let_in(api: Api, path: str) -> None:
 
 @pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz", "/version"])
 async def test_health_and_version_need_no_credentials_as_in_kubernetes(api: Api, kubernetes_server, path: str) -> None:
-    assert kubernetes_server_status(kubernetes_server, path) == (await api.call("GET", path, who=None)).status == 200
+    # Its roles are made a moment after its start.
+    until("Kubernetes answers", lambda: kubernetes_server_status(kubernetes_server, path), holds=(200).__eq__)
+    assert (await api.call("GET", path, who=None)).status == 200
     assert (await api.call("GET", path, who=None, authorization="Bearer wrong")).status == 401
     assert (await api.call("POST", path, who=None)).status == 401
     assert (await api.call("GET", path, who=None, impersonate_user="tom")).status == 403
@@ -51,6 +54,26 @@ async def test_why_a_master_is_not_ready_is_withheld_from_strangers(api: Api) ->
     api.ready = "m2 and m3 do not answer"
     answer = await api.call("GET", "/readyz", who=None)
     assert (answer.status, answer.value["message"]) == (503, "not ready: reason withheld")
+
+
+async def test_what_was_allowed_once_holds_for_no_other_name_and_ends_with_its_binding(api: Api) -> None:
+    rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
+    rules = [
+        {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"], "resourceNames": ["mine"]},
+        {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]},
+    ]
+    await api.made("POST", f"{rbac}/roles", {"metadata": {"name": "r"}, "rules": rules})
+    binding = {"roleRef": {"kind": "Role", "name": "r"}, "subjects": [{"kind": "Group", "name": "friends"}]}
+    await api.made("POST", f"{rbac}/rolebindings", {"metadata": {"name": "r"}, **binding})
+
+    async def status(path: str, who: ClientCertificate = STRANGER) -> int:
+        return (await api.call("GET", path, who=who)).status
+
+    paths = (f"{SECRETS}/mine", f"{SECRETS}/yours", f"{PODS}/p", f"{PODS}/p/log", "/api/v1/namespaces/other/pods/p")
+    assert [await status(path) for path in 2 * paths] == 2 * [404, 403, 404, 403, 403]
+    assert await status(f"{PODS}/p", ClientCertificate("sam")) == 403
+    await api.made("DELETE", f"{rbac}/rolebindings/r")
+    assert await status(f"{PODS}/p") == 403
 
 
 async def test_a_token_lets_in_and_a_wrong_one_does_not(api: Api) -> None:
