@@ -17,6 +17,7 @@ _ALPN_RPC = ["orchestr8-rpc/1"]
 def rpc_server(identity: TlsIdentity) -> ssl.SSLContext:
     context = _server(identity)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.num_tickets = 0  # without resumption each connection proves its certificate
     context.set_alpn_protocols(_ALPN_RPC)
     return context
 
@@ -48,6 +49,7 @@ def rpc_client_unverified() -> ssl.SSLContext:
 def api_server(identity: TlsIdentity) -> ssl.SSLContext:
     context = _server(identity)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.num_tickets = 1  # halves the cost of a client's next connection; whoever accepts one checks its dates
     context.set_alpn_protocols(["http/1.1"])
     return context
 
@@ -56,7 +58,6 @@ def _server(identity: TlsIdentity) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_OPTIONAL
     context.load_verify_locations(cadata=identity.ca_pem.decode("ascii"))
-    context.num_tickets = 0  # without resumption each connection proves its certificate, and idle ones stay small
     context.options |= ssl.OP_NO_RENEGOTIATION
     reload(context, identity)
     return context

@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 import trio
 
 from orchestr8 import limits
+from orchestr8.clock import Clock
 from orchestr8.errors import TooManyRequests
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -227,9 +228,12 @@ def _enable_keepalive(tcp: trio.SocketStream) -> str:
 
 
 def _certificate(stream: TlsStream) -> ClientCertificate | None:
-    """Return the subject of the verified client certificate; None without one."""
+    """Return the subject of the verified client certificate; None without one, or if it has expired since.
+
+    A client that resumes a session shows no certificate: OpenSSL takes it from the ticket, and checks nothing.
+    """
     certificate = stream.getpeercert()
-    if not certificate:
+    if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) < Clock().now().timestamp():
         return None
     subject = [pair for part in certificate.get("subject", ()) for pair in part]
     return ClientCertificate(

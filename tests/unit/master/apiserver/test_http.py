@@ -246,6 +246,17 @@ async def test_an_idle_connection_is_closed_without_a_word(autojump_clock: objec
         assert limits.HTTP_IDLE_SECONDS <= trio.current_time() - before < limits.HTTP_IDLE_SECONDS + 5
 
 
+async def test_neither_a_late_request_nor_a_long_stream_is_taken_for_idleness(autojump_clock: object) -> None:
+    server = Server()
+    async with connected(server) as client:
+        for _ in range(3):
+            await trio.sleep(limits.HTTP_IDLE_SECONDS - 1)
+            await client.ask("GET", "/1")
+        await client.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
+        await trio.sleep(3 * limits.HTTP_IDLE_SECONDS)
+        assert (len(server.requests), server.gone.is_set()) == (4, False)
+
+
 async def test_a_client_that_stops_reading_is_cut_off(autojump_clock: object) -> None:
     server = Server()
     async with connected(server, lockstep=True) as client:

@@ -7,6 +7,7 @@ import datetime as dt
 import http.client
 import io
 import ssl
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,10 +17,12 @@ import pytest
 import trio
 
 from orchestr8 import limits
+from orchestr8.clock import Clock
 from orchestr8.master.apiserver.messages import ClientCertificate, EagerSend, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import serve_http
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
+from orchestr8.rpc.tls import TlsStream
 
 NOW = dt.datetime.now(dt.UTC)
 HOST = "127.0.0.1"
@@ -155,7 +158,7 @@ async def test_old_tls_is_refused(authority: ca.Authority, tmp_path: Path) -> No
         assert await _is_refused(port, old)
 
 
-@pytest.mark.parametrize("says", ["nothing", "a handshake", "a request without a credential"])
+@pytest.mark.parametrize("says", ["nothing", "a handshake", "a request without a credential", "a health check"])
 async def test_a_silent_crowd_locks_nobody_out(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str
 ) -> None:
@@ -165,7 +168,7 @@ async def test_a_silent_crowd_locks_nobody_out(
 
     class Strict(Seen):
         async def answer(self, request: Request) -> Response:
-            return Response(200 if request.certificate else 401, b"{}")
+            return Response(200 if request.certificate or says == "a health check" else 401, b"{}")
 
     async def arrive(port: int, context: ssl.SSLContext, from_: str) -> trio.abc.Stream:
         tcp = await trio.open_tcp_stream(HOST, port, local_address=from_)
@@ -189,9 +192,54 @@ async def test_a_silent_crowd_locks_nobody_out(
                 assert (await _exchange(one)).startswith(b"HTTP/1.1 200")
             if says == "nothing":
                 neighbour = trio.SSLStream(neighbour, nobody, server_hostname=HOST, https_compatible=True)
-            assert (await _exchange(neighbour)).startswith(b"HTTP/1.1 401"), "he is not one of the crowd"
+            status = b"200" if says == "a health check" else b"401"
+            assert (await _exchange(neighbour)).startswith(b"HTTP/1.1 " + status), "he is not one of the crowd"
         for one in (early, neighbour, *crowd, late):
             nursery.start_soon(trio.aclose_forcefully, one)
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+async def test_a_ticket_stands_for_a_certificate_only_until_that_expires(
+    authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: ssl.TLSVersion
+) -> None:
+    seen, resumed, session = Seen(), [], None
+    admin = _client(authority, _identity(authority, certificates.admin()), tmp_path)
+    admin.maximum_version = version
+    async with listening(authority, seen) as port:
+        for now in (NOW, NOW, NOW + certificates.admin().life + dt.timedelta(seconds=1)):
+            monkeypatch.setattr(Clock, "now", lambda _, now=now: now)
+            tcp = await trio.open_tcp_stream(HOST, port)
+            async with trio.SSLStream(tcp, admin, server_hostname=HOST, https_compatible=True) as stream:
+                if session is not None:
+                    stream.session = session
+                await _exchange(stream)
+                session = stream.session
+                resumed.append(stream.session_reused)
+    assert resumed == [False, True, True]
+    assert seen.certificates == [*2 * [ClientCertificate("kubernetes-admin", ("system:masters",))], None]
+
+
+async def test_others_are_served_while_handshakes_compute(
+    authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    context, step = _client(authority, None, tmp_path), TlsStream._handshake_step
+    computing, go_on = threading.Event(), threading.Event()
+
+    def slow_step(stream: TlsStream):
+        computing.set()
+        assert go_on.wait(30), "the step has held up the event loop"
+        return step(stream)
+
+    async with listening(authority, Seen()) as port, trio.open_nursery() as nursery:
+        tcp = await trio.open_tcp_stream(HOST, port)
+        async with trio.SSLStream(tcp, context, server_hostname=HOST, https_compatible=True) as early:
+            await _exchange(early)
+            monkeypatch.setattr(TlsStream, "_handshake_step", slow_step)
+            for _ in range(5):
+                nursery.start_soon(_ask, port, context)
+            await trio.to_thread.run_sync(computing.wait)
+            assert (await _exchange(early)).startswith(b"HTTP/1.1 200")
+            go_on.set()
 
 
 async def _exchange(stream: trio.abc.Stream) -> bytes:
