@@ -14,6 +14,7 @@ from __future__ import annotations
 import hashlib
 import random
 import struct
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -83,8 +84,12 @@ class EncryptionKeys:
 
     def crypt(self, header: bytes, offset: int, data: bytes) -> bytes:
         """Encrypt or decrypt the bytes at ``offset`` behind the header. Raise CorruptState without the key."""
+        return self.key_stream(header, offset)(data)
+
+    def key_stream(self, header: bytes, offset: int) -> Callable[[bytes], bytes]:
+        """Return a function like ``crypt`` for consecutive pieces of a file, from ``offset`` on."""
         if not header:
-            return data
+            return bytes
         _, key_id, nonce = _HEADER.unpack(header)
         key = next((each for each in self._keys if each.id == key_id), None)
         if key is None:
@@ -95,7 +100,7 @@ class EncryptionKeys:
         counter = (int.from_bytes(nonce, "big") + offset // _BLOCK_BYTES) % _COUNTERS
         stream = Cipher(algorithms.AES(key.secret), modes.CTR(counter.to_bytes(_BLOCK_BYTES, "big"))).encryptor()
         stream.update(bytes(offset % _BLOCK_BYTES))
-        return stream.update(data)
+        return stream.update
 
     def encrypt(self, data: bytes) -> bytes:
         """Return a whole file encrypted."""

@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import InitVar, dataclass, field
 
-import outcome
 import structlog
 import trio
 
@@ -35,6 +34,7 @@ from orchestr8.raft.watch import IndexWaiters, Signal, TopicWaiters
 from orchestr8.store.state import State
 
 _DISK_FULL_PAUSE_SECONDS = 1.0
+_APPLY_DELAY_SECONDS = 0.002  # the longest that a follower puts off applying for the sake of an acknowledgement
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -73,7 +73,7 @@ class Driver:
     _inbox: deque[tuple[str, Message | bool]] = field(default_factory=deque)  # True: connected, False: disconnected
     _proposals: deque[Proposal] = field(default_factory=deque)
     _entries: deque[_EntryProposal] = field(default_factory=deque)
-    _wake: trio.Event = field(default_factory=trio.Event)
+    _woken: Signal = field(default_factory=Signal)
     _dirty: trio.Event = field(default_factory=trio.Event)
     _writer_is_idle: bool = False  # the task that writes the journal waits for something to write
     _begun: Callable[[], Awaitable[None]] | None = None  # waits for a block that a round has begun to write
@@ -84,7 +84,7 @@ class Driver:
     _flushed: bool = False
     _failure: BaseException | None = None
     _nursery: trio.Nursery | None = None  # while ``run`` runs
-    _round_wait: trio.CancelScope | None = None  # the wait for the next round
+    _timer: trio.CancelScope = field(default_factory=trio.CancelScope)  # ends at the replica's next deadline
     _last_reported: tuple[str | None, int, bool, frozenset[str], int, bool] | None = None
 
     def __post_init__(self, newest_snapshot: SnapshotHead | None) -> None:
@@ -161,7 +161,7 @@ class Driver:
 
     def wake(self) -> None:
         self._has_input = True
-        self._wake.set()
+        self._woken.fire()
 
     async def begin_segment(self) -> None:
         """Return once nothing is appended any more to the files that exist now, except to the journal's new segment."""
@@ -197,33 +197,36 @@ class Driver:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 nursery.start_soon(self._write_journal)
-                while True:
-                    now = trio.current_time()
-                    if (
-                        self._has_input or now >= self.replica.next_wake()
-                    ):  # else the round was run by ``run_round_now``
-                        self._round(now, nursery)
-                    with trio.move_on_at(self.replica.next_wake()) as self._round_wait:
-                        await self._wake.wait()
-                    self._wake = trio.Event()
-                    if self._failure is not None:
-                        raise self._failure
+                nursery.start_soon(self._keep_time)
+                while self._failure is None:
+                    if self._has_input:  # else the round was run by ``run_round_now``
+                        self._round(trio.current_time(), nursery)
+                    if self._has_input or self._failure is not None:
+                        await trio.lowlevel.checkpoint()
+                    else:
+                        await self._woken.wait()
+                raise self._failure
         finally:
             self._nursery = None  # input that still arrives must not run rounds of a replica that has ended
+
+    async def _keep_time(self) -> None:
+        """Run a round at each deadline. Rounds move the timer, so that none of them has to open a cancel scope."""
+        while True:
+            with self._timer:
+                await trio.sleep_forever()
+            self._timer = trio.CancelScope()
+            self.run_round_now()
 
     def run_round_now(self) -> None:
         """Run a round now, because each task switch before it would delay a write."""
         if self._nursery is None:
             self.wake()
             return
-        done = outcome.capture(self._round, trio.current_time(), self._nursery)
-        if isinstance(done, outcome.Error):  # raise it from ``run``, not in the task that brought the input
-            self._nursery, self._failure = None, done.error
-            self.wake()
-            return
-        wake = self.replica.next_wake()
-        if self._round_wait is not None and wake < self._round_wait.deadline:
-            self._round_wait.deadline = wake
+        try:
+            self._round(trio.current_time(), self._nursery)
+        except Exception as error:  # noqa: BLE001 - raised from ``run``, not in the task that brought the input
+            self._nursery = None
+            self.fail(error)
 
     def _round(self, now: float, nursery: trio.Nursery) -> None:
         replica = self.replica
@@ -231,6 +234,7 @@ class Driver:
         if self._flushed:
             self._flushed = False
             replica.journal_flushed(now)
+            self._send_messages()  # the leader's client waits for these acknowledgements, and not for what is applied
         while self._inbox:
             peer, message = self._inbox.popleft()
             if message is True:
@@ -240,20 +244,33 @@ class Driver:
             else:
                 replica.receive(peer, message, now)
         self._capacity_freed.fire()
-        self._hand_over_entries()
-        self._hand_over_batches()
-        replica.tick(now)
+        if self._entries:
+            self._hand_over_entries()
+        if self._proposals:
+            self._hand_over_batches()
+        # A follower applies after it has acknowledged what has just come, unless its own callers wait.
+        may_append = self._writer_is_idle and self._begun is None
+        applies_later = may_append and replica.journal.dirty and not self.applied and replica.follows
+        if not applies_later:
+            replica.tick(now)
         if replica.journal.dirty:
-            if self._writer_is_idle and self._begun is None and not replica.journal.segment_is_full:
+            if may_append and not replica.journal.segment_is_full:
                 self._begun = self._begin_append()  # now, not only when the writing task gets its turn
             self._dirty.set()
-        for peer, message in replica.take_messages():
-            self.send(peer, message)
-        self.flush()
+        self._send_messages()
         for peer in replica.take_snapshot_requests():
             self.send_snapshot(peer, nursery)
         self._report_progress()
         self.snapshots.write_if_due(nursery)
+        wake = max(replica.next_wake(), now + _APPLY_DELAY_SECONDS) if applies_later else replica.next_wake()
+        if wake != self._timer.deadline:
+            self._timer.deadline = wake
+
+    def _send_messages(self) -> None:
+        if messages := self.replica.take_messages():
+            for peer, message in messages:
+                self.send(peer, message)
+            self.flush()
 
     def _hand_over_entries(self) -> None:
         waiting, self._entries = self._entries, deque()

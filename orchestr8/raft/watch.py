@@ -43,6 +43,10 @@ class IndexWaiters:
         self._order = count()
         self._waiting: list[tuple[int, int, Callable[[], None]]] = []
 
+    def __bool__(self) -> bool:
+        """Tell whether somebody waits."""
+        return bool(self._waiting)
+
     async def wait(self, number: int) -> None:
         if self.reached >= number:
             return

@@ -217,7 +217,7 @@ def _decode(body: memoryview) -> Any:
         raise RemoteProtocolError(
             f"a frame does not hold one valid msgpack value: {str(error) or type(error).__name__}"
         ) from error
-    if _too_deep(value):
+    if _may_be_deep(body) and _too_deep(value):
         raise RemoteProtocolError(f"a frame is nested deeper than {limits.RPC_MAX_DEPTH} levels")
     return value
 
@@ -235,6 +235,11 @@ class _ContainerCount:
 
 def _refuse_extension(code: int, data: bytes) -> Any:
     raise ValueError(f"extension type {code} is not allowed")
+
+
+def _may_be_deep(body: memoryview) -> bool:
+    """Tell whether a frame is worth a walk. Each container begins with one of a few bytes, and most frames have few."""
+    return len(body) > _COUNTED_BYTES or len(bytes(body).translate(None, _NO_CONTAINER)) >= limits.RPC_MAX_DEPTH
 
 
 def _too_deep(value: Any) -> bool:
@@ -255,6 +260,8 @@ def _too_deep(value: Any) -> bool:
 
 
 _CONTAINERS = frozenset((dict, list, tuple))
+_NO_CONTAINER = bytes(sorted({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0xE0)}))
+_COUNTED_BYTES = 4 * limits.KIB
 
 
 # -- errors ---------------------------------------------------------------------------------------------

@@ -107,6 +107,11 @@ class ReplicaStatus:
         return self.core.leads()
 
     @property
+    def follows(self) -> bool:
+        """Tell whether another master leads, and has not asked this one to take over."""
+        return self.leader not in (None, self.me) and not self.core.transfer_in_progress
+
+    @property
     def term(self) -> int:
         return self.core.term()
 

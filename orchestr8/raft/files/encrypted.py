@@ -36,6 +36,8 @@ class DiskKeys(Protocol):
 
     def crypt(self, front: bytes, offset: int, data: bytes) -> bytes: ...
 
+    def key_stream(self, front: bytes, offset: int) -> Callable[[bytes], bytes]: ...
+
 
 class EncryptedDisk:
     """Encrypt what is written to ``disk`` and decrypt what is read. Nobody else may write to ``disk`` meanwhile."""
@@ -45,6 +47,9 @@ class EncryptedDisk:
         self._keys = keys
         self._headers: dict[str, bytes] = {}  # of all files used so far, also of unfinished ones
         self._replacing: dict[str, bytes] = {}
+        # Where the last append ended, and its key stream: to begin one costs more than to encrypt a block.
+        self._appended: tuple[bytes, int] | None = None
+        self._key_stream: Callable[[bytes], bytes] = bytes
         self._removing = trio.Lock()  # also held while a copy takes the place of a file that may be removed
 
     async def names(self) -> list[str]:
@@ -79,7 +84,10 @@ class EncryptedDisk:
     def begin_append(self, name: str, offset: int, data: bytes) -> Callable[[], Awaitable[None]]:
         header = self._headers.get(name)
         if header is not None:
-            return self._disk.begin_append(name, len(header) + offset, self._keys.crypt(header, offset, data))
+            if self._appended != (header, offset):
+                self._key_stream = self._keys.key_stream(header, offset)
+            self._appended = header, offset + len(data)
+            return self._disk.begin_append(name, len(header) + offset, self._key_stream(data))
 
         async def append() -> None:
             await self._header(name)
