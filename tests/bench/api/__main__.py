@@ -2,8 +2,8 @@
 
 Root, the Debian packages of the Makefile, and a machine that does nothing else. Parts: requests (get, list, create and
 patch as fast as they go), paced (the same at 50 requests a second, as people and their tools ask), watches (how soon a
-change reaches who watches, and what a watch costs), reconnects (500 clients at once), against (the processor time of
-requests and watch events beside Kubernetes' own API server, in turns).
+change reaches who watches, and what a watch costs), reconnects (500 clients at once), services (what a new one costs
+beside many), against (the processor time of requests and watch events beside Kubernetes' own API server, in turns).
 
 To see what a change does to one kind of request, in half a minute (``make kubernetes-server`` once before):
 ``--quick --only against --rows "create pod"``; the rows are get pod, create pod, create ConfigMap, patch pod, list 500
@@ -17,7 +17,7 @@ import sys
 from pathlib import Path
 
 from tests.bench import machine
-from tests.bench.api import against, paced, requests, watches
+from tests.bench.api import against, paced, requests, services, watches
 from tests.bench.client import Requests, Way
 from tests.bench.objects import PODS
 from tests.bench.run import Run, parts_of
@@ -25,7 +25,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("against", "watches", "reconnects", "requests", "paced")
+_PARTS = ("against", "watches", "reconnects", "requests", "paced", "services")
 _PODS_THERE = 5_000
 
 
@@ -42,6 +42,7 @@ def with_masters(run: Run, seconds: float, watchers: tuple[int, ...]) -> list[st
                 _fill(ask)
             run.part("requests", lambda: requests.measure(cluster, seconds))
             run.part("paced", lambda: paced.measure(way, 4 * seconds))
+        run.part("services", lambda: services.measure(cluster, way))
     return traces(lab.id)
 
 
@@ -66,7 +67,7 @@ def main() -> int:
     if run.wants("against"):
         length = (0.5, 3) if options.quick else (2.0, 7)
         run.cluster("masters beside Kubernetes", lambda: against.measure(run, options.rows, *length))
-    if run.wants("watches", "reconnects", "requests", "paced"):
+    if run.wants("watches", "reconnects", "requests", "paced", "services"):
         run.cluster("a cluster of masters", lambda: with_masters(run, seconds, watchers))
     return run.finish(options.output)
 

@@ -4,7 +4,7 @@ Each watches a ConfigMap of its own. Prints ``made`` when those are there, begin
 standard input and prints ``ready`` when all do; then obeys further lines and answers each with a line of JSON, until
 they end: ``own RATE SECONDS`` changes objects in turn; ``together`` lets all watch the whole namespace instead, where
 ``change TIMES`` then changes one object, each time after the last change has reached all; ``reconnect`` closes and
-opens everything.
+opens everything, ``resume`` does so with the session tickets of the connections before.
 Nothing is parsed but the moment that each change carries in its text.
 """
 
@@ -32,7 +32,8 @@ _AT_ONCE = 16  # writers of the first objects, and connections being opened, but
 class Client:
     """One kept connection without a library around it."""
 
-    def __init__(self, context: ssl.SSLContext, server: str) -> None:
+    def __init__(self, context: ssl.SSLContext, server: str, session: ssl.SSLSession | None = None) -> None:
+        self.session = session
         self._context = context
         self._host, _, port = server.rpartition(":")
         self._port = int(port)
@@ -42,6 +43,8 @@ class Client:
         if self._stream is None:
             tcp = await trio.open_tcp_stream(self._host, self._port)
             self._stream = trio.SSLStream(tcp, self._context, server_hostname=self._host, https_compatible=True)
+            if self.session is not None:
+                self._stream.session = self.session
         headers = f"host: o8\r\ncontent-type: {content_type}\r\ncontent-length: {len(body)}"
         await self._stream.send_all(f"{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}".encode())
 
@@ -61,6 +64,10 @@ class Client:
         assert length is not None, head
         while len(rest) < int(length[1]):
             rest += await self.receive()
+
+    def take_ticket(self) -> None:
+        assert self._stream is not None
+        self.session = self._stream.session
 
     async def close(self) -> None:
         if self._stream is not None:
@@ -108,11 +115,14 @@ class Watchers:
             for first in range(_AT_ONCE):
                 nursery.start_soon(make, first)
 
-    async def watch(self, at_once: int = _AT_ONCE, *, together: bool = False) -> float:
+    async def watch(self, at_once: int = _AT_ONCE, *, together: bool = False, resume: bool = False) -> float:
         """Everybody anew. Seconds until the last one is watching."""
         for client in self._clients:
+            if resume:
+                client.take_ticket()
             await client.close()
-        self._clients = [Client(self._context, self._servers[n % len(self._servers)]) for n in range(self._count)]
+        if not resume:
+            self._clients = [Client(self._context, self._servers[n % len(self._servers)]) for n in range(self._count)]
         limiter, began = trio.CapacityLimiter(at_once), trio.current_time()
         async with trio.open_nursery() as opening:
             for number, client in enumerate(self._clients):
@@ -174,7 +184,7 @@ class Watchers:
             last.append(1000 * max(await self._heard.complete()))
         return {"last_ms": statistics.median(last), "worst_ms": max(last)}
 
-    async def reconnect(self) -> dict[str, float]:
+    async def reconnect(self, *, resume: bool) -> dict[str, float]:
         others: list[float] = []
 
         async def ask() -> None:
@@ -188,7 +198,7 @@ class Watchers:
         async with trio.open_nursery() as nursery:
             scope = trio.CancelScope()
             nursery.start_soon(ask)
-            taken = await self.watch(self._count)
+            taken = await self.watch(self._count, resume=resume)
             scope.cancel()
         return {"last_s": taken, "others_p99_s": _p99(others)}
 
@@ -214,8 +224,8 @@ async def main() -> None:
                     found = await watchers.together()
                 case ["change", times]:
                     found = await watchers.change_one(int(times))
-                case _:
-                    found = await watchers.reconnect()
+                case [how]:
+                    found = await watchers.reconnect(resume=how == "resume")
             print(json.dumps(found), flush=True)
         nursery.cancel_scope.cancel()
 

@@ -52,16 +52,16 @@ def reconnected(cluster: Cluster) -> list[Figure]:
     """All connections break at once; meanwhile somebody else goes on asking."""
     with start_watchers(cluster.lab, cluster.kubeconfig, _servers(cluster), _RECONNECTING) as program:
         begin(program)
-        found = order(program, "reconnect")
-    beside = [Series("a GET by the same process meanwhile, p99", [found["others_p99_s"]])]
+        found = {" with their tickets": order(program, "resume"), "": order(program, "reconnect")}
     return [
         Figure(
-            f"{_RECONNECTING} clients connect again at once: the last one watches",
+            f"{_RECONNECTING} clients connect again at once{how}: the last one watches",
             "s",
-            [found["last_s"]],
+            [each["last_s"]],
             target=_RECONNECT_TARGET_SECONDS,
-            beside=beside,
+            beside=[Series("a GET by the same process meanwhile, p99", [each["others_p99_s"]])],
         )
+        for how, each in found.items()
     ]
 
 
