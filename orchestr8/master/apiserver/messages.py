@@ -70,10 +70,11 @@ class Query:
     The methods raise BadRequest for a value that cannot be read.
     """
 
-    __slots__ = ("_pairs", "raw")
+    __slots__ = ("_first", "_pairs", "raw")
 
     def __init__(self, pairs: tuple[tuple[str, str], ...] = (), raw: str = "") -> None:
         self._pairs = pairs
+        self._first = dict(reversed(pairs))
         self.raw = raw
 
     @classmethod
@@ -90,14 +91,14 @@ class Query:
         return iter(self._pairs)
 
     def text(self, name: str, default: str = "") -> str:
-        return next((value for key, value in self._pairs if key == name), default) if self._pairs else default
+        return self._first.get(name, default)
 
     def values(self, name: str) -> tuple[str, ...]:
-        return tuple(value for key, value in self._pairs if key == name)
+        return tuple(value for key, value in self._pairs if key == name) if name in self._first else ()
 
     def flag(self, name: str, default: bool = False) -> bool:
         """Parse a boolean as Go does: present without a value, "1" and "true" are true."""
-        value = next((value for key, value in self._pairs if key == name), None)
+        value = self._first.get(name)
         if value is None:
             return default
         if value.lower() in ("", "1", "t", "true"):

@@ -83,7 +83,6 @@ def _split(data: bytes, line_end: int) -> tuple[bytes, bytes, int]:
 
 
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
-_PLAIN_HEADERS = re.compile(r"([ -~]+\r\n)*")
 
 
 def response_head(status: int, headers: Headers) -> h11.Response:
@@ -115,9 +114,12 @@ def parse_headers(head: h11.Request) -> dict[str, str]:
 
 def encode_response(response: Response) -> bytes:
     """Encode a response as h11 does; return b"" when h11 must check a header because it is not plain text."""
-    extra_headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers)
-    if not _PLAIN_HEADERS.fullmatch(extra_headers) or extra_headers.count("\r\n") != len(response.headers):
-        return b""
+    extra_headers = ""
+    for name, value in response.headers:
+        line = f"{name}: {value}"
+        if not (line.isascii() and line.isprintable()):
+            return b""
+        extra_headers += f"{line}\r\n"
     head = (
         f"HTTP/1.1 {response.status} {_PHRASES.get(response.status, '')}\r\ncontent-type: {response.content_type}\r\n"
         f"content-length: {len(response.body)}\r\n{extra_headers}\r\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Iterable
 
 import msgspec
@@ -21,6 +22,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 _MAX_WARNINGS = 32
 _WARNING_CHARS = 512
 _MANAGER_CHARS = 128
+_NOT_PLAIN = re.compile("[^ -~]")
 
 
 class WriteOptions(msgspec.Struct, frozen=True):
@@ -112,7 +114,7 @@ def warning_headers(warnings: Iterable[str]) -> Headers:
     """Return RFC 7234 ``Warning`` headers as kubectl prints them, without characters that headers cannot have."""
     headers: list[tuple[str, str]] = []
     for warning in list(warnings)[:_MAX_WARNINGS]:
-        text = "".join(char if " " <= char <= "~" else "?" for char in warning)[:_WARNING_CHARS]
+        text = _NOT_PLAIN.sub("?", warning[:_WARNING_CHARS])
         escaped = text.replace("\\", "\\\\").replace('"', '\\"')
         headers.append(("warning", f'299 - "{escaped}"'))
     return tuple(headers)
