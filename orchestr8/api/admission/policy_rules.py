@@ -23,8 +23,7 @@ from orchestr8.api.admission.webhooks import (
     check_selectors,
     default_rules,
 )
-from orchestr8.api.cel.engine import compile_expression
-from orchestr8.api.cel.objects import compile_object
+from orchestr8.api.cel.engine import compile_expression, compile_object
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
 from orchestr8.api.kind import STATUS, Kind

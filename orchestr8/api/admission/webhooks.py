@@ -136,7 +136,7 @@ def _default_webhook(webhook: ValidatingWebhook) -> ValidatingWebhook:
     )
 
 
-CONDITION_VARIABLES = ("object", "oldObject", "request")
+CONDITION_VARIABLES = ("authorizer", "authorizer.requestResource", "object", "oldObject", "request")
 POLICY_VARIABLES = ("namespaceObject", *CONDITION_VARIABLES, "params", "variables")
 _OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 _CONDITIONS = 64
@@ -254,7 +254,7 @@ def check_expression(
         errors.required(path)
         return
     try:
-        type_name = compile_(expression, variables).type_name.partition("<")[0]
+        type_name = compile_(expression, variables).type_name
     except BadRequest as error:
         errors.invalid(path, expression, f"compilation failed: {error.message}")
         return

@@ -2,8 +2,14 @@
 
 | file | answers |
 |---|---|
-| engine.py | how an expression is compiled and evaluated; the one place that knows the library |
-| functions.py | which functions Kubernetes adds to the language |
-| objects.py | how an expression makes objects |
-| names.py | under which names an expression finds the fields of an object |
+| engine.py | how others compile and evaluate an expression |
+| tokens.py, parser.py | how a text becomes a tree |
+| compiler.py | how a tree is checked and becomes a function |
+| macros.py | what binds variables: all, exists, map, transformList ... |
+| values.py, access.py | which values there are and when they are equal; their fields and items |
+| cost.py | when an evaluation has taken too long |
+| library/ | which operators and functions there are |
+| names.py | under which names and as which types an expression finds the fields of an object |
+
+Within the package, an expression that has no value raises ValueError; engine.py turns that into EvaluationFailed.
 """

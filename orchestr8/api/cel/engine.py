@@ -1,21 +1,25 @@
-"""Compile and evaluate expressions with the library that the language's authors maintain (cel-expr-python).
+"""Compile and evaluate expressions.
 
-The library takes some 20 MiB of memory and is loaded with the first expression, so that a master whose cluster has none
-does not pay for it. An evaluation ends after 10,000 steps of its loops, and regular expressions are RE2: no expression
-and no object can hold a master up. Expressions are compiled once and kept.
+An evaluation ends at Kubernetes' cost limit, and regular expressions are RE2: no expression and no object can hold a
+master up. Expressions are compiled once and kept. The compiler and its library are loaded with the first expression, so
+that the command line and a master whose cluster has none do not pay for them.
 Source: Kubernetes, "Common Expression Language in Kubernetes".
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from functools import cache, lru_cache
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
+from orchestr8.api.cel import cost
+from orchestr8.api.cel.values import to_json
 from orchestr8.errors import BadRequest, Orchestr8Error
 
 _COMPILED = 2_048
-EXPRESSION_CHARS = 32_768  # longer than any that people write; what it may build of texts grows with its length
+_EXPRESSION_CHARS = 32_768  # longer than any that people write
+_MESSAGE_CHARS = 1_000  # a message may quote the object
 
 
 class EvaluationFailed(Orchestr8Error):
@@ -24,85 +28,77 @@ class EvaluationFailed(Orchestr8Error):
     code = "EvaluationFailed"
 
 
+@dataclass(frozen=True, slots=True)
 class Expression:
     """Hold a compiled expression. ``type_name`` is BOOL, STRING, INT ..., or DYN when it depends on the variables."""
 
-    def __init__(self, compiled: Any) -> None:
-        self._compiled = compiled
-        self.type_name: str = compiled.return_type().name()
+    _run: Callable[[dict[Any, Any]], Any]
+    type_name: str
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """Return the expression's value as plain JSON. Raises EvaluationFailed."""
-        try:
-            result = self._compiled.eval(data=variables)
-        except (RuntimeError, TypeError, ValueError) as error:  # the budget is spent, or a variable cannot be passed
-            raise EvaluationFailed(_without_codes(str(error))) from error
-        value = result.plain_value()
-        if result.type().name() == "ERROR":
-            raise EvaluationFailed(_without_codes(str(value)))
-        return value
+        """Return the expression's value, as values.py defines it. Raises EvaluationFailed."""
+        return _within_budget(lambda: self._run(dict(variables)))
+
+    def evaluate_to_json(self, variables: Mapping[str, Any]) -> Any:
+        """Return the expression's value as plain JSON that shares nothing. Raises EvaluationFailed."""
+        return _within_budget(lambda: to_json(self._run(dict(variables))))
 
 
 @lru_cache(_COMPILED)
-def compile_expression(text: str, variables: tuple[str, ...]) -> Expression:
+def compile_expression(text: str, variables: tuple[str, ...], *, makes_objects: bool = False) -> Expression:
     """Compile an expression that may use the given variables. Raises BadRequest for text that is no such expression."""
-    if len(text) > EXPRESSION_CHARS:
-        raise BadRequest(f"an expression may have at most {EXPRESSION_CHARS} characters")
-    environment = _environment(variables)
+    from orchestr8.api.cel.compiler import compile_tree
+    from orchestr8.api.cel.parser import parse
+    from orchestr8.api.cel.tokens import CompilationFailed
+
+    if len(text) > _EXPRESSION_CHARS:
+        raise BadRequest(f"an expression may have at most {_EXPRESSION_CHARS} characters")
     try:
-        return Expression(environment.compile(text))
-    except RuntimeError as error:
-        raise BadRequest(_without_codes(str(error))) from error
+        code = compile_tree(parse(text), variables, makes_objects)
+    except CompilationFailed as error:
+        line, column = text.count("\n", 0, error.position) + 1, error.position - text.rfind("\n", 0, error.position)
+        raise BadRequest(f"ERROR: <input>:{line}:{column}: {error}") from error
+    except RecursionError:
+        raise BadRequest("the expression is nested too deeply: split it into several") from None
+    return Expression(code.run, code.type.upper())
+
+
+def compile_object(text: str, variables: tuple[str, ...]) -> Expression:
+    """Compile an expression that may make objects, as a mutation does. Raises BadRequest.
+
+    ``Object{spec: Object.spec{replicas: 3}}`` is a map; its fields are checked when the object is put together.
+    """
+    return compile_expression(text, variables, makes_objects=True)
 
 
 def matches(pattern: str, text: str) -> bool:
     """Return whether an RE2 pattern is found in ``text``; False for a pattern that cannot be read."""
+    from orchestr8.api.cel.library.patterns import compiled
+
     try:
-        return (
-            compile_expression("text.matches(pattern)", ("pattern", "text")).evaluate(
-                {"pattern": pattern, "text": text}
-            )
-            is True
-        )
-    except EvaluationFailed:
+        return compiled(pattern).search(text.encode()) is not None
+    except ValueError:
         return False
 
 
 def pattern_problem(pattern: str) -> str:
     """Return what is wrong with an RE2 pattern, or ""."""
+    from orchestr8.api.cel.library.patterns import compiled
+
     try:
-        compile_expression("''.matches(pattern)", ("pattern",)).evaluate({"pattern": pattern})
-    except EvaluationFailed as error:
-        return error.message
+        compiled(pattern)
+    except ValueError as error:
+        return str(error)
     return ""
 
 
-@cache
-def _environment(variables: tuple[str, ...]) -> Any:
-    from cel_expr_python import cel
-    from cel_expr_python.ext import ext_bindings, ext_encoders, ext_lists, ext_math, ext_optional, ext_strings
-
-    from orchestr8.api.cel.functions import declarations
-
-    return cel.NewEnv(
-        variables=dict.fromkeys(variables, cel.Type.DYN),
-        extensions=[
-            ext_bindings.ExtBindings(),
-            ext_encoders.ExtEncoders(),
-            ext_lists.ExtLists(),
-            ext_math.ExtMath(),
-            ext_optional.ExtOptional(),
-            ext_strings.ExtStrings(),
-        ],
-        functions=declarations(cel),
-    )
-
-
-def _without_codes(message: str) -> str:
-    """Strip the library's own codes off a message such as ``INVALID_ARGUMENT: ERROR: <input>:1:5: ...
-
-    [INVALID_ARGUMENT]``.
-    """
-    first, _, rest = message.partition(": ")
-    text = rest if first.isupper() and rest else message
-    return text.removeprefix("ERROR: ").rpartition(" [")[0] if text.endswith("]") and " [" in text else text
+def _within_budget(evaluate: Callable[[], Any]) -> Any:
+    cost.start()
+    try:
+        return evaluate()
+    except (ValueError, OverflowError) as error:
+        raise EvaluationFailed(str(error)[:_MESSAGE_CHARS]) from error
+    except cost.BudgetSpent:
+        raise EvaluationFailed("operation cancelled: actual cost limit exceeded") from None
+    except RecursionError:
+        raise EvaluationFailed("the expression or its value is nested too deeply") from None

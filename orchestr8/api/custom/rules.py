@@ -17,6 +17,7 @@ from orchestr8.api import syntax
 from orchestr8.api.cel import engine
 from orchestr8.api.cel.engine import EvaluationFailed, Expression, compile_expression
 from orchestr8.api.cel.names import escaped, to_cel
+from orchestr8.api.cel.values import NONE, Opaque, Optional
 from orchestr8.api.custom.definition import JSONSchemaProps, ValidationRule
 from orchestr8.api.custom.kind import CustomKind, to_json_value
 from orchestr8.api.custom.object import CustomObject
@@ -103,7 +104,7 @@ class _Judge:
                 return
             why = _failure_message(rule, variables)
         except EvaluationFailed as error:
-            why = f"rule evaluation error: {rule.rule}: {error.message}"
+            why = f"{error.message} evaluating rule: {(rule.message or rule.rule).strip()}"
         item_path = f"{path}{rule.field_path or ''}".removeprefix(".")
         match rule.reason:
             case "FieldValueForbidden":
@@ -139,26 +140,18 @@ def _key(schema: JSONSchemaProps, item: dict[str, Any]) -> tuple[Any, ...]:
 
 
 def _optional(rule: ValidationRule, old: Any) -> Any:
-    """Return the previous value as ``_compiled`` expects it: a list of one or none where it is optional."""
+    """Return the previous value as the rule expects it."""
     if rule.optional_old_self:
-        return [] if old is NEW else [old]
+        return NONE if old is NEW else Optional(old)
     return None if old is NEW else old
 
 
 def _compiled(rule: ValidationRule) -> Expression:
-    return compile_expression(_bound(rule, rule.rule), VARIABLES)
+    return compile_expression(rule.rule, VARIABLES)
 
 
 def _message(rule: ValidationRule) -> Expression:
-    return compile_expression(_bound(rule, rule.message_expression or ""), VARIABLES)
-
-
-def _bound(rule: ValidationRule, text: str) -> str:
-    """Bind oldSelf to an optional value.
-
-    The library accepts no optional values as variables, but can make them of a list of one item or none.
-    """
-    return f"cel.bind(oldSelf, oldSelf[?0], {text})" if rule.optional_old_self else text
+    return compile_expression(rule.message_expression or "", VARIABLES)
 
 
 def _failure_message(rule: ValidationRule, variables: dict[str, Any]) -> str:
@@ -179,6 +172,8 @@ def _without_metadata(value: dict[str, Any]) -> dict[str, Any]:
 
 
 def _shown_value(value: Any) -> Any:
+    if isinstance(value, Opaque | bytes):
+        return "string"
     return "object" if isinstance(value, dict) else "array" if isinstance(value, list) else value
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.cel.objects import compile_object
+from orchestr8.api.cel.engine import compile_object
 from orchestr8.errors import BadRequest
 
 OBJECT = {"n": 2, "names": ["a", "b"]}
@@ -34,7 +34,7 @@ OBJECT = {"n": 2, "names": ["a", "b"]}
     ],
 )
 def test_objects_become_maps(text: str, value: Any) -> None:
-    assert compile_object(text, ("object",)).evaluate({"object": OBJECT}) == value
+    assert compile_object(text, ("object",)).evaluate_to_json({"object": OBJECT}) == value
 
 
 @pytest.mark.parametrize(

@@ -111,11 +111,11 @@ def test_functions(expression: str) -> None:
 
 def test_an_evaluation_ends() -> None:
     expression = compile_expression("self.all(a, self.all(b, self.all(c, a + b + c >= 0)))", ("self",))
-    with pytest.raises(EvaluationFailed, match="budget"):
+    with pytest.raises(EvaluationFailed, match="cost limit exceeded"):
         expression.evaluate({"self": list(range(1_000))})
 
 
-@pytest.mark.parametrize("text", ["self.", "nobody == 1", "self.find('a')", "x" * 40_000])
+@pytest.mark.parametrize("text", ["self.", "nobody == 1", "self.look('a')", "x" * 40_000])
 def test_what_is_no_expression_is_refused(text: str) -> None:
     with pytest.raises(BadRequest):
         compile_expression(text, ("self",))

@@ -244,6 +244,16 @@ def test_an_orphan_replica_set_is_adopted_and_a_stranger_released():
     assert len(world.list(ReplicaSet)) == 2
 
 
+def test_revisions_go_on_from_that_of_an_adopted_replica_set_in_64_bits():
+    world = World()
+    revision = "deployment.kubernetes.io/revision"
+    before = build.replica_set("before", 1)
+    world.put(with_metadata(before, labels={"app": "web"}, annotations={revision: "3546343826724305832"}))
+    world.put(build.deployment(1, template=template("web:2")))
+    work(world)
+    assert world.get(Deployment, "web").metadata.annotations[revision] == "3546343826724305833"
+
+
 def test_the_one_ready_pod_of_an_adopted_replica_set_stays_until_another_serves():
     world = World()
     adopted = world.put(with_metadata(build.replica_set("before", 1), labels={"app": "web"}))

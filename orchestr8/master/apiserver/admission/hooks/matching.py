@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from orchestr8.api import codec, kinds, selectors
@@ -23,13 +24,13 @@ from orchestr8.api.admission.policies import (
     ValidatingAdmissionPolicyBinding,
 )
 from orchestr8.api.admission.webhooks import GROUP, POLICY_VARIABLES, MatchCondition, RuleWithOperations
-from orchestr8.api.cel.engine import EvaluationFailed, compile_expression
-from orchestr8.api.cel.objects import compile_object
+from orchestr8.api.cel.engine import EvaluationFailed, compile_expression, compile_object
 from orchestr8.api.config import Namespace
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import kind_name
 from orchestr8.api.meta import LabelSelector
 from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.admission.hooks.authorizer import authorizer_variables
 from orchestr8.master.apiserver.admission.hooks.review import AdmissionReview
 from orchestr8.master.apiserver.fairness.threads import CheckCpuTime
 from orchestr8.store.view import View
@@ -92,13 +93,19 @@ def resources_match(match: MatchResources | None, review: AdmissionReview) -> st
     return version if is_selected(review, match.namespace_selector, match.object_selector) else ""
 
 
-def conditions_hold(conditions: Sequence[MatchCondition], variables: Mapping[str, Any], names: tuple[str, ...]) -> bool:
+def conditions_hold(
+    conditions: Sequence[MatchCondition],
+    variables: Mapping[str, Any],
+    names: tuple[str, ...],
+    check_cpu_time: CheckCpuTime,
+) -> bool:
     """Return whether all conditions are true; ``names`` lists the variables that they may use.
 
     Raises EvaluationFailed when a condition has no value and no other one is false.
     """
     failed: EvaluationFailed | None = None
     for condition in conditions:
+        check_cpu_time()
         try:
             if compile_expression(condition.expression, names).evaluate(variables) is not True:
                 return False
@@ -142,13 +149,14 @@ B = TypeVar("B", ValidatingAdmissionPolicyBinding, MutatingAdmissionPolicyBindin
 class BoundPolicy(Generic[P, B]):
     """Hold one policy, as one binding applies it with one set of parameters.
 
-    ``version`` is the version in which the policy wants the object. ``missing_params`` says which parameters do not
-    exist although the binding needs them.
+    ``version`` is the version in which the policy wants the object, and ``authorizer`` has the variables of that name.
+    ``missing_params`` says which parameters do not exist although the binding needs them.
     """
 
     policy: P
     binding: B
     version: str
+    authorizer: Mapping[str, Any]
     params: dict[str, Any] | None = None
     missing_params: str = ""
 
@@ -164,16 +172,28 @@ def bound_policies(
             continue
         if binding.spec.match_resources is not None and not resources_match(binding.spec.match_resources, review):
             continue
+        bound = partial(BoundPolicy, policy, binding, version, authorizer_variables(view, review))
         param_kind, param_ref = policy.spec.param_kind, binding.spec.param_ref
         if param_kind is None or param_ref is None:
-            yield BoundPolicy(policy, binding, version)
+            yield bound()
             continue
         all_params = list(_params(view, param_kind, param_ref, review.target.namespace))
-        yield from (BoundPolicy(policy, binding, version, params) for params in all_params)
+        yield from map(bound, all_params)
         if not all_params and param_ref.parameter_not_found_action != "Allow":
-            yield BoundPolicy(
-                policy, binding, version, missing_params=f"no params of kind {param_kind.kind} found for its binding"
-            )
+            yield bound(missing_params=f"no params of kind {param_kind.kind} found for its binding")
+
+
+class _ComposedVariables(dict[str, Any]):
+    """Hold a policy's own variables. One that has no value fails only the expressions that read it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.failures: dict[str, str] = {}
+
+    def __missing__(self, name: str) -> Any:
+        if name in self.failures:
+            raise ValueError(f'composited variable "{name}" fails to evaluate: {self.failures[name]}')
+        raise KeyError(name)
 
 
 def policy_variables(
@@ -185,18 +205,18 @@ def policy_variables(
     """
     if case.missing_params:
         raise EvaluationFailed(case.missing_params)
-    spec = case.policy.spec
+    spec, composed = case.policy.spec, _ComposedVariables()
     namespace = codec.to_builtins(review.namespace) if review.namespace is not None else None
-    variables = {**review.variables, "params": case.params, "namespaceObject": namespace, "variables": {}}
-    if not conditions_hold(spec.match_conditions, variables, POLICY_VARIABLES):
+    variables = {**review.variables, **case.authorizer}
+    variables |= {"params": case.params, "namespaceObject": namespace, "variables": composed}
+    if not conditions_hold(spec.match_conditions, variables, POLICY_VARIABLES, check_cpu_time):
         return None
     for variable in spec.variables:
         check_cpu_time()
         try:
-            value = compile_object(variable.expression, POLICY_VARIABLES).evaluate(variables)
-        except EvaluationFailed:
-            continue  # an expression that uses the variable will fail
-        variables["variables"] = {**variables["variables"], variable.name: value}
+            composed[variable.name] = compile_object(variable.expression, POLICY_VARIABLES).evaluate(variables)
+        except EvaluationFailed as error:
+            composed.failures[variable.name] = error.message
     return variables
 
 

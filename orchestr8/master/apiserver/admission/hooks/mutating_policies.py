@@ -18,8 +18,7 @@ from orchestr8.api.admission.webhooks import POLICY_VARIABLES
 from orchestr8.api.apply.applying import merged
 from orchestr8.api.apply.field_sets import paths
 from orchestr8.api.apply.layout import Layout
-from orchestr8.api.cel.engine import EvaluationFailed
-from orchestr8.api.cel.objects import compile_object
+from orchestr8.api.cel.engine import EvaluationFailed, compile_object
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.patch import json_patch
 from orchestr8.errors import Orchestr8Error
@@ -90,9 +89,8 @@ def _apply_mutation(mutation: Mutation, review: AdmissionReview, variables: dict
     kind, before = review.target.kind, review.object or {}
     patch = mutation.json_patch if mutation.patch_type == "JSONPatch" else mutation.apply_configuration
     try:
-        change = compile_object((patch.expression if patch is not None else "") or "", POLICY_VARIABLES).evaluate(
-            variables
-        )
+        expression = compile_object((patch.expression if patch is not None else "") or "", POLICY_VARIABLES)
+        change = expression.evaluate_to_json(variables)
         if mutation.patch_type == "JSONPatch":
             value = json_patch(before, change)
         else:

@@ -6,6 +6,7 @@ Source: Kubernetes, "Dynamic Admission Control".
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -24,10 +25,12 @@ from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.patch import json_patch
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.admission.hooks.authorizer import authorizer_variables
 from orchestr8.master.apiserver.admission.hooks.matching import conditions_hold, is_selected, matching_version
 from orchestr8.master.apiserver.admission.hooks.review import AdmissionReview, convert_back, review_in_version
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.webhook_client import WebhookCallFailed, post_review
@@ -68,7 +71,7 @@ async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionRev
         for index, webhook in enumerate(webhooks):
             if is_second_round and (webhook.reinvocation_policy != "IfNeeded" or index not in changed_after):
                 continue
-            converted = await _review_for(deps, webhook, review, {})
+            converted = await _review_for(deps, view, webhook, review, {})
             if converted is None:
                 continue
             with extend_deadline(_timeout_seconds(webhook)):
@@ -88,7 +91,7 @@ async def call_validating_webhooks(deps: ApiDeps, view: View, review: AdmissionR
     versions: dict[str, AdmissionReview] = {}
     calls: list[tuple[ValidatingWebhook, AdmissionReview]] = []
     for webhook in [webhook for each in view.list(ValidatingWebhookConfiguration) for webhook in each.webhooks]:
-        if (converted := await _review_for(deps, webhook, review, versions)) is not None:
+        if (converted := await _review_for(deps, view, webhook, review, versions)) is not None:
             calls.append((webhook, converted))
     if not calls:
         return []
@@ -119,7 +122,7 @@ def _timeout_seconds(webhook: ValidatingWebhook) -> float:
 
 
 async def _review_for(
-    deps: ApiDeps, webhook: ValidatingWebhook, review: AdmissionReview, versions: dict[str, AdmissionReview]
+    deps: ApiDeps, view: View, webhook: ValidatingWebhook, review: AdmissionReview, versions: dict[str, AdmissionReview]
 ) -> AdmissionReview | None:
     """Return the review in the version that the webhook wants, or None when the request does not concern it.
 
@@ -130,10 +133,12 @@ async def _review_for(
         return None
     converted = versions.get(version) or await review_in_version(deps, review, version)
     versions[version] = converted
+    if not webhook.match_conditions:
+        return converted
+    variables = {**converted.variables, **authorizer_variables(view, review)}
+    hold = partial(conditions_hold, webhook.match_conditions, variables, CONDITION_VARIABLES)
     try:
-        return (
-            converted if conditions_hold(webhook.match_conditions, converted.variables, CONDITION_VARIABLES) else None
-        )
+        return converted if await run_within_cpu_limit(hold, f'the conditions of webhook "{webhook.name}"') else None
     except EvaluationFailed as error:
         _fail_unless_ignored(webhook, error.message)
         return None

@@ -118,6 +118,7 @@ async def test_an_earlier_webhook_is_asked_again_when_a_later_one_changed_someth
         ({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}}}, True),
         ({"namespaceSelector": {"matchExpressions": [{"key": "quiet", "operator": "Exists"}]}}, False),
         ({"matchConditions": [{"name": "a", "expression": "object.data.a == '1'"}]}, True),
+        ({"matchConditions": [{"name": "a", "expression": "authorizer.path('/').check('get').allowed()"}]}, True),
         ({"matchConditions": [{"name": "a", "expression": "request.userInfo.username == 'tom'"}]}, False),
     ],
 )

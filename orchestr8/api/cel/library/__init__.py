@@ -1,0 +1,80 @@
+"""Collect the operators and functions of expressions: the language's own, and those that Kubernetes adds.
+
+Each module has a table ``FUNCTIONS`` from a signature to its implementation. A signature is written as in Kubernetes'
+reference, ``<string>.split(string, int) list`` for a method and ``size(list) int`` for a function; ``int|uint`` is
+either type, and ``dyn`` any. An implementation raises ValueError when the call has no value. Reading its texts and
+lists once is paid for; it charges what it does beyond that.
+Source: the CEL language definition; Kubernetes, "Common Expression Language in Kubernetes".
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from orchestr8.api.cel.library import (
+    authorizer,
+    conversions,
+    formats,
+    formatting,
+    lists,
+    network,
+    numbers,
+    operators,
+    patterns,
+    quantities,
+    strings,
+    times,
+    versions,
+)
+from orchestr8.api.cel.values import DYN, Duration, Optional, Timestamp
+
+_MODULES = (
+    *(operators, numbers, conversions, times, strings, formatting, patterns, lists),
+    *(quantities, versions, network, formats, authorizer),
+)
+_SIGNATURE = re.compile(r"(?:<(?P<receiver>[^>]+)>\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)")
+_SHORT_NAMES = {"timestamp": Timestamp.TYPE, "duration": Duration.TYPE, "optional": Optional.TYPE}
+# These do not go through their arguments, or charge for it themselves.
+CONSTANT_COST = frozenset(
+    {"size", "_[_]", "_[?_]", "_==_", "_!=_", "@in", "dyn", "type", "first", "last", "optional.of"}
+)
+
+
+class Overload(NamedTuple):
+    """Hold one form of a function, with the types that each parameter takes."""
+
+    parameters: tuple[frozenset[str], ...]
+    result: str
+    function: Callable[..., Any]
+
+
+def _overloads() -> dict[tuple[str, bool], list[Overload]]:
+    overloads: dict[tuple[str, bool], list[Overload]] = {}
+    for module in _MODULES:
+        for signature, function in module.FUNCTIONS.items():
+            match = _SIGNATURE.fullmatch(signature)
+            assert match is not None, signature
+            written = filter(None, (match["receiver"], *match["parameters"].split(", ")))
+            parameters = tuple(frozenset(_SHORT_NAMES.get(name, name) for name in each.split("|")) for each in written)
+            overload = Overload(parameters, _SHORT_NAMES.get(match["result"], match["result"]), function)
+            overloads.setdefault((match["name"], bool(match["receiver"])), []).append(overload)
+    return overloads
+
+
+OVERLOADS = _overloads()  # by name, and whether it is a method
+
+
+@lru_cache(4_096)
+def fitting(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
+    """Return the overloads that arguments of these types may mean."""
+    return tuple(
+        overload
+        for overload in OVERLOADS[name, is_method]
+        if len(overload.parameters) == len(types)
+        and all(
+            one == DYN or one in taken or DYN in taken for one, taken in zip(types, overload.parameters, strict=True)
+        )
+    )

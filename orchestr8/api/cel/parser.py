@@ -1,0 +1,185 @@
+"""Parse an expression into a tree. Source: the CEL language definition, "Syntax"."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Literal, NamedTuple
+
+from orchestr8.api.cel.tokens import CompilationFailed, Token, tokens
+from orchestr8.api.cel.values import INT_MAX, INT_MIN
+
+_PRECEDENCE = {
+    mark: level
+    for level, marks in enumerate(("||", "&&", "== != < <= > >= in", "+ -", "* / %"), start=1)
+    for mark in marks.split()
+}
+
+
+class Node(NamedTuple):
+    """Hold one part of an expression.
+
+    | kind | value | children |
+    |---|---|---|
+    | literal, name | the value, the name | |
+    | field, optional_field | its name | whose it is |
+    | call, method | the function, or an operator as ``_+_`` | the arguments; of a method, its receiver first |
+    | logic | ``&&`` or ``||`` | all operands |
+    | choice | | condition, then, else |
+    | list, map, object | the type of an object | entries |
+    | entry | whether it is optional | the key, except in a list, and the value |
+    """
+
+    kind: Literal[
+        "literal", "name", "field", "optional_field", "call", "method", "logic", "choice",
+        "list", "map", "object", "entry",
+    ]  # fmt: skip
+    position: int
+    value: Any = None
+    children: tuple[Node, ...] = ()
+
+
+def parse(text: str) -> Node:
+    """Return the tree of an expression. Raises CompilationFailed, and RecursionError for one that is too deep."""
+    return _Parser(text).whole()
+
+
+def dotted_name(node: Node) -> str:
+    """Return the text of a node such as ``a.b.c``, or "" for any other."""
+    parts = []
+    while node.kind == "field":
+        parts.append(node.value)
+        node = node.children[0]
+    return ".".join([node.value, *reversed(parts)]) if node.kind == "name" else ""
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._tokens = tokens(text)
+        self._next = next(self._tokens)
+
+    def whole(self) -> Node:
+        node = self._expression()
+        if self._next.kind != "end":
+            raise self._unexpected("<EOF>")
+        return node
+
+    def _expression(self) -> Node:
+        condition, position = self._binary(1), self._next.position
+        if not self._takes("?"):
+            return condition
+        then = self._binary(1)
+        self._expect(":")
+        return Node("choice", position, None, (condition, then, self._expression()))
+
+    def _binary(self, lowest: int) -> Node:
+        left = self._unary()
+        while self._next.kind == "mark" and (level := _PRECEDENCE.get(self._next.text, 0)) >= lowest:
+            operator = self._take()
+            operands = [left, self._binary(level + 1)]
+            if operator.text in ("&&", "||"):
+                while self._takes(operator.text):
+                    operands.append(self._binary(level + 1))
+                left = Node("logic", operator.position, operator.text, tuple(operands))
+            else:
+                name = "@in" if operator.text == "in" else f"_{operator.text}_"
+                left = Node("call", operator.position, name, tuple(operands))
+        return left
+
+    def _unary(self) -> Node:
+        position = self._next.position
+        if self._takes("!"):
+            return Node("call", position, "!_", (self._unary(),))
+        if not self._takes("-"):
+            return self._members(self._primary())
+        if type(self._next.value) in (int, float):
+            return self._members(_literal(-self._take().value, position))
+        return Node("call", position, "-_", (self._unary(),))
+
+    def _members(self, node: Node) -> Node:
+        while True:
+            position = self._next.position
+            if self._takes("."):
+                is_optional, name = self._takes("?"), self._field_name()
+                if not is_optional and self._takes("("):
+                    node = Node("method", position, name, (node, *self._sequence(self._expression, ")")))
+                else:
+                    node = Node("optional_field" if is_optional else "field", position, name, (node,))
+            elif self._takes("["):
+                node = Node("call", position, "_[?_]" if self._takes("?") else "_[_]", (node, self._expression()))
+                self._expect("]")
+            elif self._next.text == "{" and (name := dotted_name(node)) and self._takes("{"):
+                node = Node("object", position, name, self._sequence(self._object_entry, "}"))
+            else:
+                return node
+
+    def _primary(self) -> Node:
+        position = self._next.position
+        if self._next.kind == "literal":
+            return _literal(self._take().value, position)
+        if self._takes("("):
+            node = self._expression()
+            self._expect(")")
+            return node
+        if self._takes("["):
+            return Node("list", position, None, self._sequence(self._list_entry, "]"))
+        if self._takes("{"):
+            return Node("map", position, None, self._sequence(self._map_entry, "}"))
+        self._takes(".")
+        if self._next.kind != "word":
+            raise self._unexpected("a value")
+        name = self._take().text
+        if self._takes("("):
+            return Node("call", position, name, self._sequence(self._expression, ")"))
+        return Node("name", position, name)
+
+    def _list_entry(self) -> Node:
+        return Node("entry", self._next.position, self._takes("?"), (self._expression(),))
+
+    def _map_entry(self) -> Node:
+        position, is_optional, key = self._next.position, self._takes("?"), self._expression()
+        self._expect(":")
+        return Node("entry", position, is_optional, (key, self._expression()))
+
+    def _object_entry(self) -> Node:
+        position, is_optional, name = self._next.position, self._takes("?"), self._field_name()
+        self._expect(":")
+        return Node("entry", position, is_optional, (Node("literal", position, name), self._expression()))
+
+    def _sequence(self, read: Callable[[], Node], end: str) -> tuple[Node, ...]:
+        nodes = []
+        while not self._takes(end):
+            nodes.append(read())
+            if not self._takes(","):
+                self._expect(end)
+                break
+        return tuple(nodes)
+
+    def _field_name(self) -> str:
+        if self._next.kind not in ("word", "quoted"):
+            raise self._unexpected("the name of a field")
+        return self._take().text
+
+    def _take(self) -> Token:
+        token, self._next = self._next, next(self._tokens)
+        return token
+
+    def _takes(self, mark: str) -> bool:
+        """Take the next token if it is this mark."""
+        is_next = self._next.text == mark and self._next.kind == "mark"
+        if is_next:
+            self._take()
+        return is_next
+
+    def _expect(self, mark: str) -> None:
+        if not self._takes(mark):
+            raise self._unexpected(f"'{mark}'")
+
+    def _unexpected(self, expected: str) -> CompilationFailed:
+        message = f"Syntax error: mismatched input '{self._next.text[:40]}' expecting {expected}"
+        return CompilationFailed(message, self._next.position)
+
+
+def _literal(value: Any, position: int) -> Node:
+    if type(value) is int and not INT_MIN <= value <= INT_MAX:
+        raise CompilationFailed("invalid int literal", position)
+    return Node("literal", position, value)
