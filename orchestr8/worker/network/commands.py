@@ -16,9 +16,12 @@ from typing import Any
 
 import trio
 
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.network.base import NetworkFailed
+from orchestr8.worker.network.routing_changes import RoutingChanges
 
 AT_ONCE = 4  # a command takes a few milliseconds of one core; more at once would only wait for the kernel's lock
+_LISTING_SECONDS = 300.0  # a listing is kept no longer: the kernel does not announce everything, such as lifetimes
 
 # Administrators' tools are in sbin, which not every root shell has in its PATH.
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -39,6 +42,8 @@ class CommandRunner:
     def __init__(self) -> None:
         self._limiter = trio.CapacityLimiter(AT_ONCE)
         self.rule_changes = 0  # the number of successful nft transactions
+        self.routing_changes = RoutingChanges()
+        self._listings: dict[tuple[str, ...], tuple[tuple[int, float], str]] = {}
 
     async def run(self, *argv: str, stdin: str = "") -> str:
         """Return the command's standard output.
@@ -64,6 +69,15 @@ class CommandRunner:
     async def ip_json(self, *arguments: str) -> list[dict[str, Any]]:
         """Return the objects that ``ip -j`` prints."""
         return parse_ip_json(await self.run("ip", "-j", *arguments))
+
+    async def ip_listing(self, *arguments: str) -> str:
+        """Return what ``ip -j`` prints of links, addresses, routes or rules; as last time if none has changed since."""
+        moment = self.routing_changes.count(), next_tick(_LISTING_SECONDS)
+        listed_at, text = self._listings.get(arguments, (None, ""))
+        if listed_at != moment:
+            text = await self.run("ip", "-j", *arguments)
+            self._listings[arguments] = moment, text
+        return text
 
     async def nft(self, text: str) -> None:
         """Carry out the commands in one transaction."""

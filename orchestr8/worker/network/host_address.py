@@ -19,7 +19,7 @@ import trio
 from orchestr8.logs import get_logger
 from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed
-from orchestr8.worker.network.commands import CommandRunner
+from orchestr8.worker.network.commands import CommandRunner, parse_ip_json
 
 # Reserved for documentation (RFC 5737, RFC 3849): routed like the internet, but nobody's. No packet is sent there.
 TEST_NET_IP = "192.0.2.1"
@@ -89,7 +89,7 @@ class NodeIpFinder:
         targets = (TEST_NET_IP, TEST_NET_IP_V6) if towards == TEST_NET_IP else (towards,)
         for target in targets:
             try:
-                routes = await self._commands.ip_json("route", "get", target)
+                routes = parse_ip_json(await self._commands.ip_listing("route", "get", target))
             except NetworkFailed:
                 continue
             if routes and link_with_address(str(routes[0].get("prefsrc", "")), links) is not None:
@@ -128,7 +128,7 @@ async def wait_for_new_node_ip(before: str) -> str:
 
 async def list_links(commands: CommandRunner) -> list[dict[str, Any]]:
     """Return every link of this host with its addresses."""
-    return await commands.ip_json("addr", "show")
+    return parse_ip_json(await commands.ip_listing("addr", "show"))
 
 
 async def watch_addresses(news: Callable[[], None]) -> None:

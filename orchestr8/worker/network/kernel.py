@@ -41,6 +41,7 @@ class KernelNetwork:
     def __init__(self, state_dir: Path, wireguard_program: str = "") -> None:
         """Keep the node's keys in ``state_dir``. See ``Overlay`` for ``wireguard_program``."""
         commands = CommandRunner()
+        self._routing_changes = commands.routing_changes
         self._links = PodLinks(commands)
         self._host = HostRoutes(commands)
         self._overlay = Overlay(commands, state_dir / "wireguard", wireguard_program)
@@ -59,7 +60,8 @@ class KernelNetwork:
         return await self._host.own_ips(node_ip, towards, both_families)
 
     async def follow_addresses(self, news: Callable[[], None]) -> None:
-        await host_address.watch_addresses(news)
+        with self._routing_changes.listening():
+            await host_address.watch_addresses(news)
 
     async def open(self, node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...], service_cidrs: tuple[str, ...]) -> None:
         local_addresses = tuple(_local_addresses_of(node_ips, pod_cidrs))

@@ -36,6 +36,7 @@ async def main() -> None:
     async with trio.open_nursery() as nursery:
         outside = ExternalTraffic()
         nursery.start_soon(network.serve_external_traffic, outside)
+        nursery.start_soon(network.follow_addresses, lambda: None)
         await _obey(network, outside)
         nursery.cancel_scope.cancel()
 

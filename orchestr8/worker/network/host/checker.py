@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -38,7 +39,7 @@ _SYSCTL = trio.Path("/proc/sys")
 _FORWARD = "net.ipv4.ip_forward"
 _MINIMUM = {"fs.inotify.max_user_instances": 512, "fs.inotify.max_user_watches": 65_536, "fs.file-max": 100_000}
 _RECOMMENDED = {"fs.inotify.max_user_instances": 1024, "fs.inotify.max_user_watches": 524_288, "fs.file-max": 1_000_000}
-_LEGACY = {4: trio.Path("/proc/net/ip_tables_names"), 6: trio.Path("/proc/net/ip6_tables_names")}
+_LEGACY = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_names")}
 _OWN_TABLES = ("o8", "o8policy", "o8policy_next")
 _WORLD = {4: host_address.TEST_NET_IP, 6: host_address.TEST_NET_IP_V6}
 _POD_LINK = "o8pod"
@@ -69,7 +70,7 @@ class HostChecker:
 
         This may be called often: it costs next to nothing while nobody changes rules.
         """
-        legacy = [await _text(file) for file in _LEGACY.values()]
+        legacy = [_legacy_tables(version) for version in _LEGACY]
         now, state = trio.current_time(), (node, legacy, self._commands.foreign_rule_changes())
         if state == self._checked and now < self._look_at:
             return self._problems
@@ -128,7 +129,7 @@ class HostChecker:
         for version, family, name in ((4, "ip", "iptables"), (6, "ip6", "ip6tables")):
             if any(_is_of_iptables(each) and each["family"] == family for each in chains):
                 commands.append(_tool(name, "nft"))
-            if "filter" in (await _text(_LEGACY[version])).split():
+            if "filter" in _legacy_tables(version).split():
                 commands.append(_tool(name, "legacy"))
         return list(dict.fromkeys(filter(None, commands)))
 
@@ -202,6 +203,14 @@ def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
     if version == 4:
         for protocol in ("udp", "tcp"):
             yield Packet(hook="INPUT", source=pod, destination=GATEWAY, link_in=_POD_LINK, protocol=protocol, port=53)
+
+
+def _legacy_tables(version: int) -> str:
+    """Return the names of the older iptables' tables. The kernel answers from memory, sooner than a thread would."""
+    try:
+        return _LEGACY[version].read_bytes().decode().strip()
+    except OSError:
+        return ""
 
 
 def _is_of_iptables(chain: dict[str, Any]) -> bool:

@@ -113,14 +113,14 @@ class Overlay:
     # -- observing ----------------------------------------------------------------------------------------
 
     async def _observe(self) -> ObservedOverlay:
-        links = await self._json("-d", "addr", "show")
+        links = await self._commands.ip_listing("-d", "addr", "show")
         vxlan = observed.has_vxlan(links)
         printed = observed.ToolOutput(
             links=links,
             routes=await self._both("route", "show"),
             policy=await self._both("route", "show", "table", "all", "proto", "88"),
             rules=await self._both("rule", "show"),
-            neighbours=await self._both("neigh", "show", "dev", VXLAN_LINK, "nud", "permanent") if vxlan else (),
+            neighbours=await self._neighbours() if vxlan else (),
             forwarding=await self._commands.run("bridge", "-j", "fdb", "show", "dev", VXLAN_LINK) if vxlan else "",
             wireguard=await self._wireguard.dump() if observed.has_wireguard(links) else "",
         )
@@ -129,10 +129,11 @@ class Overlay:
         )
 
     async def _both(self, *arguments: str) -> tuple[str, ...]:
-        return (await self._json("-4", *arguments), await self._json("-6", *arguments))
+        return (await self._commands.ip_listing("-4", *arguments), await self._commands.ip_listing("-6", *arguments))
 
-    async def _json(self, *arguments: str) -> str:
-        return await self._commands.run("ip", "-j", *arguments)
+    async def _neighbours(self) -> tuple[str, ...]:
+        arguments = ("neigh", "show", "dev", VXLAN_LINK, "nud", "permanent")
+        return tuple([await self._commands.run("ip", "-j", family, *arguments) for family in ("-4", "-6")])
 
     # -- changing -----------------------------------------------------------------------------------------
 

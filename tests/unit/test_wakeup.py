@@ -1,0 +1,23 @@
+"""Test that periodic tasks wake together."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.wakeup import next_tick
+
+
+async def test_tasks_that_began_at_any_time_wake_together_and_never_later_than_their_period(autojump_clock) -> None:
+    woken: dict[float, list[float]] = {1.0: [], 2.0: []}
+
+    async def tick(delay_seconds: float, period_seconds: float) -> None:
+        await trio.sleep(delay_seconds)
+        while True:
+            await trio.sleep_until(next_tick(period_seconds))
+            woken[period_seconds].append(trio.current_time())
+
+    with trio.move_on_after(4.5):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(tick, 0.3, 1.0)
+            nursery.start_soon(tick, 0.7, 2.0)
+    assert woken == {1.0: [1, 2, 3, 4], 2.0: [2, 4]}
