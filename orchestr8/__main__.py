@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from orchestr8.cli.main import run as main
+import gc
+
+# A command loads its code and ends: collecting meanwhile is a tenth of its time. Daemons set a threshold of their own.
+gc.set_threshold(100_000)
+
+from orchestr8.cli.main import run as main  # noqa: E402
 
 if __name__ == "__main__":
     main()
