@@ -21,6 +21,7 @@ from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.store.view import View
+from orchestr8.wakeup import next_tick
 
 ENCRYPTION_METHOD = "master.encryption"
 _LOOK_SECONDS = 2.0
@@ -56,7 +57,7 @@ class StateEncryption:
         while True:
             wanted = generation_due(self._keys.generation, wanted_generation(store.view()), trio.current_time() - began)
             if self.generation == wanted:
-                await trio.sleep(_LOOK_SECONDS)
+                await trio.sleep_until(next_tick(_LOOK_SECONDS))
                 continue
             try:
                 if await self._reach(wanted, store):

@@ -42,6 +42,7 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update, Write
 from orchestr8.store.view import View
+from orchestr8.wakeup import next_tick
 
 NAMESPACE, NAME = "default", "kubernetes"
 _LOOK_SECONDS = 2.0
@@ -104,7 +105,7 @@ async def maintain_kubernetes_service(
                     await leadership.propose(txn)
             except Orchestr8Error as error:
                 _log.info("the Service of the masters is not written yet", why=error.message)
-        await trio.sleep(_LOOK_SECONDS)
+        await trio.sleep_until(next_tick(_LOOK_SECONDS))
 
 
 def _addresses(masters: Iterable[str]) -> Iterator[str]:

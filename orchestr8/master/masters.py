@@ -18,6 +18,7 @@ from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.membership.members import INVITED, AddMember, MemberChange, Members, MoveMember
 from orchestr8.raft.store import ReplicatedStore
+from orchestr8.wakeup import next_tick
 
 _ASK_SECONDS = 1.0  # the list is worth more than the figures
 _LOOK_SECONDS = 5.0  # at the latest; a change is noticed at once
@@ -58,7 +59,7 @@ class MasterMembership:
             if current != known:
                 known = current
                 use(current.addresses, current.voters)
-            with trio.move_on_after(_LOOK_SECONDS):
+            with trio.move_on_at(next_tick(_LOOK_SECONDS)):
                 await self._store.admin.wait_for_change()
 
     def addresses(self) -> dict[str, str]:

@@ -34,6 +34,7 @@ from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcService
+from orchestr8.wakeup import next_tick
 
 COMMIT_INDEX_FILE = "committed"
 _COMMIT_INDEX = struct.Struct("<8sQI")  # id of the log, index, CRC of both
@@ -165,7 +166,7 @@ async def _come_back(
                     continue  # it refuses this master: Links.refused says why
                 await foundings.prepare(disk, founding)
                 raise foundings.ReopenStore(f"{me} continues in the epoch of {peer}")
-        await trio.sleep(_SUPERSEDED_SECONDS)
+        await trio.sleep_until(next_tick(_SUPERSEDED_SECONDS))
 
 
 def encode_commit_index(founding: Founding, index: int) -> bytes:

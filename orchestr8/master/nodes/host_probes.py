@@ -22,6 +22,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.protocols import NodeStore
 from orchestr8.rpc.ping import reachable_address
+from orchestr8.wakeup import next_tick
 
 Ping = Callable[[str], Awaitable[bool]]  # whether the host with this address answers
 
@@ -70,7 +71,7 @@ class HostProber:
 
         async with trio.open_nursery() as nursery:
             while True:
-                await trio.sleep(limits.HEARTBEAT_SECONDS)
+                await trio.sleep_until(next_tick(limits.HEARTBEAT_SECONDS))
                 silent, others = self._silent_and_healthy()
                 for node in silent:
                     if node.metadata.name not in probed:

@@ -22,6 +22,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.wakeup import next_tick
 
 _WORKER_STREAMS = (
     "pod.logs",
@@ -198,7 +199,7 @@ class WorkerSessions:
     async def _tick(self) -> None:
         while True:
             self._heartbeats.tick(trio.current_time())
-            await trio.sleep(limits.HEARTBEAT_SECONDS)
+            await trio.sleep_until(next_tick(limits.HEARTBEAT_SECONDS))
 
     async def _keep_link(self, name: str, address: str, scope: trio.CancelScope) -> None:
         """Keep the link while the master is a member at this address. Trouble with one master is expected and
@@ -241,12 +242,12 @@ class WorkerSessions:
             if timeout.cancelled_caught:
                 raise Unavailable(f"master {name} does not answer")
             self._merge_report(answer)
-            with trio.move_on_after(limits.HEARTBEAT_SECONDS):
+            with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):
                 await changed.wait()
             while not (is_asking or changed.is_set() or link.closed_reason) and self._heartbeats.is_linked(
                 name, trio.current_time()
             ):
-                with trio.move_on_after(limits.HEARTBEAT_SECONDS):
+                with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):
                     await changed.wait()
 
     def _report_now(self) -> None:

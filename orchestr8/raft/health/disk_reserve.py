@@ -29,6 +29,7 @@ from orchestr8.raft.files.disk import Disk, DiskSpace
 from orchestr8.raft.membership.founding import ASIDE
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.rpc.service import RpcPeer
+from orchestr8.wakeup import next_tick
 
 TELL = "raft.room"
 RESERVE = "reserve"
@@ -123,7 +124,7 @@ class DiskReserve:
                 and replica.connected & set(replica.voting_peers) - self.masters_low_on_space()
             ):
                 await self._hand_over(self.masters_low_on_space())
-            with trio.move_on_after(_CHECK_SECONDS):
+            with trio.move_on_at(next_tick(_CHECK_SECONDS)):
                 await self._changed.wait()
             self._changed = trio.Event()
 

@@ -13,6 +13,7 @@ from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.messages import AnyResponse, Identity, Response, SocketResponse
 from orchestr8.rpc.service import NODES
+from orchestr8.wakeup import next_tick
 
 RECHECK_SECONDS = 10.0
 _REPORT_SECONDS = 5.0
@@ -88,7 +89,7 @@ class StreamReauthorizer:
     async def run(self) -> None:
         """Check all streams every few seconds, until cancelled; other tasks run in between."""
         while True:
-            await trio.sleep(RECHECK_SECONDS)
+            await trio.sleep_until(next_tick(RECHECK_SECONDS))
             for each in list(self._open):
                 each.recheck()
                 await trio.lowlevel.checkpoint()

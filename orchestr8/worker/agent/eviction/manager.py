@@ -15,6 +15,7 @@ from orchestr8.api import durations, quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.eviction import ranking
 from orchestr8.worker.agent.eviction.local_storage import container_bytes
@@ -84,7 +85,7 @@ class EvictionManager:
                     await self._relieve(self._pressure.shortages, tasks)
                 except (RuntimeUnavailable, RuntimeFailed) as error:
                     get_logger().warning("nothing can be freed at the moment", why=error.message)
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep_until(next_tick(LOOK_SECONDS))
 
     async def look(self) -> None:
         """Take one measurement. What cannot be measured leaves things as they are."""

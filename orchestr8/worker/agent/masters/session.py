@@ -23,7 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat
@@ -167,7 +167,7 @@ class Session:
 
     async def _heartbeats(self, connection: RpcConnection) -> None:
         while True:
-            began = self._context.clock.monotonic_seconds()
+            began, due = self._context.clock.monotonic_seconds(), next_tick(limits.HEARTBEAT_SECONDS)
             try:
                 with trio.fail_after(_HEARTBEAT_ANSWER_SECONDS):
                     answer = await self._send_heartbeat(connection)
@@ -188,7 +188,7 @@ class Session:
                     self._in_touch = trio.Event()
                     self._status_scope.cancel()
                 await self._check_other_masters()
-            await trio.sleep_until(began + limits.HEARTBEAT_SECONDS)
+            await trio.sleep_until(due)
 
     async def leave(self) -> None:
         """Tell the masters that this worker is started again and that nothing has happened to the node."""

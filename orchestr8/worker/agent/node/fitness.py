@@ -21,6 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.network import split_address
 from orchestr8.rpc.ping import reachable_address
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.network import NodeNetworkReport
@@ -74,7 +75,7 @@ class HostFitness:
                         get_logger().warning("this host hinders pods", name=each.name, why=each.message)
                     self._problems = problems
                     self._on_change()
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep_until(next_tick(LOOK_SECONDS))
 
     def _required_ports(self) -> tuple[RequiredPort, ...]:
         """Return the ports of a master on this host, which must stay open."""

@@ -17,7 +17,7 @@ import trio
 from orchestr8.api.cluster.network_settings import WIREGUARD, NodeOverlay, WireGuardKey
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.pods.addresses import Addresses
@@ -126,7 +126,7 @@ class NodeNetwork:
             except NetworkFailed as error:
                 await self._report_failure(error.message)
             pending = self._report is not None and self._report.pending
-            mend_at = trio.current_time() + (PENDING_SECONDS if pending else MEND_SECONDS)
+            mend_at = trio.current_time() + PENDING_SECONDS if pending else next_tick(MEND_SECONDS)
             await trio.sleep(NETWORK_SECONDS)
 
     async def probe(self) -> None:

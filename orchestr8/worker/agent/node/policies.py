@@ -12,7 +12,7 @@ import trio
 
 from orchestr8.api.meta import Object
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
@@ -62,7 +62,7 @@ class NodeNetworkPolicies:
         done: PodPolicies | None = None
         last: PodPolicies | None = None  # the policies in force, as far as we know
         while True:
-            with trio.move_on_after(MEND_SECONDS if done is not None else 0) as quiet:
+            with trio.move_on_at(next_tick(MEND_SECONDS) if done is not None else trio.current_time()) as quiet:
                 await self._woken.wait()
             assignments = self._assignments()
             if not assignments.revision:

@@ -13,7 +13,7 @@ from orchestr8.api.network import reservations
 from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.logs import get_logger
 from orchestr8.rpc.network import split_address
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import Host
@@ -72,7 +72,7 @@ class NodeServices:
     async def _keep_rules(self) -> None:
         done: object = None
         while True:
-            with trio.move_on_after(MEND_SECONDS if done is not None else 0) as quiet:
+            with trio.move_on_at(next_tick(MEND_SECONDS) if done is not None else trio.current_time()) as quiet:
                 await self._woken.wait()
             if done is None or quiet.cancelled_caught:
                 self._ssh_ports = await self._host.ssh_ports()

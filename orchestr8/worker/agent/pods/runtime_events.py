@@ -14,6 +14,7 @@ import trio
 
 from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeUnavailable, Sandbox
@@ -45,7 +46,7 @@ async def list_periodically(
     """Compare the tasks with a listing of the runtime now and then. ``on_stray`` gets each sandbox of ours that has no
     task."""
     while True:
-        await trio.sleep(LIST_SECONDS)
+        await trio.sleep_until(next_tick(LIST_SECONDS))
         began_at = clock.monotonic_seconds()
         try:
             sandboxes = {sandbox.pod_uid: sandbox for sandbox in await runtime.list_sandboxes()}
@@ -68,4 +69,5 @@ async def rotate_logs_periodically(runtime: Runtime, assignments: Callable[[], A
         except (RuntimeUnavailable, RuntimeFailed, OSError) as error:
             get_logger().warning("logs cannot be put aside", why=str(error))
             full = 0
-        await trio.sleep(ROTATION_BUSY_SECONDS if full else ROTATION_QUIET_SECONDS)
+        soon = trio.current_time() + ROTATION_BUSY_SECONDS
+        await trio.sleep_until(soon if full else next_tick(ROTATION_QUIET_SECONDS))
