@@ -9,7 +9,7 @@
 | values.py, access.py | which values there are and when they are equal; their fields and items |
 | cost.py | when an evaluation has taken too long |
 | library/ | which operators and functions there are |
-| names.py | under which names and as which types an expression finds the fields of an object |
+| names.py, schema_values.py | under which names and as which types an expression finds the fields of an object |
 
 Within the package, an expression that has no value raises ValueError; engine.py turns that into EvaluationFailed.
 """

@@ -1,22 +1,14 @@
-"""Present objects as expressions see them. Source: Kubernetes, "Validation rules", section on escaping.
+"""Escape the names of fields. Source: Kubernetes, "Validation rules", section on escaping.
 
-A field whose name is no identifier of the language is found under an escaped one (``my-field``: ``my__dash__field``). A
-value has the type that its schema says: a whole number may be a double, and a text a timestamp, a duration or bytes. A
-field that is null is absent.
+A field whose name is no identifier of the language is found under an escaped one (``my-field``: ``my__dash__field``).
 """
 
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from functools import lru_cache
-from typing import Any
 
-from orchestr8.api.cel.values import UnorderedList
-from orchestr8.api.custom.definition import JSONSchemaProps
-from orchestr8.api.custom.pruning import schema_of_field
-
-_RESERVED = frozenset(
+RESERVED = frozenset(
     [
         "true",
         "false",
@@ -43,14 +35,14 @@ _RESERVED = frozenset(
 )
 _ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
 _SPECIAL = re.compile(r"__|[./-]")
-_MEANT = {escape: text for text, escape in _ESCAPES.items()} | {f"__{word}__": word for word in _RESERVED}
+_MEANT = {escape: text for text, escape in _ESCAPES.items()} | {f"__{word}__": word for word in RESERVED}
 _ESCAPED = re.compile("|".join(map(re.escape, _MEANT)))
 
 
 @lru_cache(4_096)
 def escaped(name: str) -> str:
     """Return the name under which an expression finds a field."""
-    if name in _RESERVED:
+    if name in RESERVED:
         return f"__{name}__"
     return _SPECIAL.sub(lambda match: _ESCAPES[match[0]], name)
 
@@ -58,56 +50,3 @@ def escaped(name: str) -> str:
 def unescaped(name: str) -> str:
     """Return the name that a field has in the object, given its name in an expression."""
     return _ESCAPED.sub(lambda match: _MEANT[match[0]], name)
-
-
-def to_cel(schema: JSONSchemaProps, value: Any) -> Any:
-    """Return ``value`` as an expression sees it."""
-    if isinstance(value, dict):
-        return _object(schema, value)
-    if isinstance(value, list):
-        return _list(schema, value)
-    if isinstance(value, str):
-        return _formatted(schema.format, value) if schema.format else value
-    if schema.type == "number" and isinstance(value, int) and not isinstance(value, bool):
-        return float(value)
-    return int(value) if schema.type == "integer" and isinstance(value, float) else value
-
-
-def _object(schema: JSONSchemaProps, value: dict[str, Any]) -> dict[str, Any]:
-    fields = {}
-    for name, item in value.items():
-        below = schema_of_field(schema, name)
-        seen = to_cel(below, item) if below is not None else item
-        if name not in schema.properties:
-            fields[name] = seen
-        elif item is not None:
-            fields[escaped(name)] = seen
-            if name in _RESERVED:  # after a dot, such a word needs no escape
-                fields[name] = seen
-    return fields
-
-
-def _list(schema: JSONSchemaProps, value: list[Any]) -> list[Any]:
-    items = [to_cel(schema.items, item) for item in value] if schema.items is not None else value
-    if schema.list_type not in ("set", "map"):
-        return items
-    unordered = UnorderedList(items)
-    unordered.keys = tuple(map(escaped, schema.list_map_keys))
-    return unordered
-
-
-def _formatted(format_name: str, text: str) -> Any:
-    """Return the value of a text with a format. One that cannot be read, from before its schema, stays a text."""
-    from orchestr8.api.cel.library import conversions, times  # loaded with the first expression
-
-    with suppress(ValueError):
-        match format_name:
-            case "date-time":
-                return times.parse_timestamp(text.upper())
-            case "date":
-                return times.parse_timestamp(f"{text}T00:00:00Z")
-            case "duration":
-                return times.parse_duration(text)
-            case "byte":
-                return conversions.from_base64(text)
-    return text

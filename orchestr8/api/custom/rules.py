@@ -16,7 +16,8 @@ from typing import Any
 from orchestr8.api import syntax
 from orchestr8.api.cel import engine
 from orchestr8.api.cel.engine import EvaluationFailed, Expression, compile_expression
-from orchestr8.api.cel.names import escaped, to_cel
+from orchestr8.api.cel.names import escaped
+from orchestr8.api.cel.schema_values import to_cel
 from orchestr8.api.cel.values import NONE, Opaque, Optional
 from orchestr8.api.custom.definition import JSONSchemaProps, ValidationRule
 from orchestr8.api.custom.kind import CustomKind, to_json_value
