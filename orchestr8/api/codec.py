@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import cache
 from typing import Any, cast
 
@@ -22,15 +22,16 @@ from orchestr8.api.cluster.node import Lease
 from orchestr8.api.custom import object as custom
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.events import Event
-from orchestr8.api.fields import ApiStruct
+from orchestr8.api.fields import ApiStruct, Time
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.shape import FieldInfo, Shape, fields_of
 from orchestr8.api.type_errors import json_type_name, type_errors
 from orchestr8.errors import BadRequest
 from orchestr8.limits import FIELD_ERRORS, JSON_DEPTH
 
-# What null stands for in a map: the empty value, as in Go.
-_NOTHING: dict[str, Any] = {"scalar": "", "list": (), "object": {}, "map": {}}
+# What null stands for in a map or a list: the empty value, as in Go. By the form, or by the type of a scalar.
+_NOTHING: dict[str, Any] = {"list": (), "object": {}, "map": {}, "string": "", "bytes": "", "integer": 0, "quantity": 0}
+_UTC_SECONDS_CHARS = len("2026-01-02T03:04:05Z")
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
@@ -89,6 +90,9 @@ def read(kind: str, value: dict[str, Any], cls: type[ApiStruct] | None = None) -
     _check_kind(kind, cls, value)
     unknown: list[str] = []
     cleaned = _clean_object(cls, value, "", unknown)
+    for name in ("kind", "apiVersion"):
+        if cleaned.get(name) == "":
+            del cleaned[name]
     try:
         return msgspec.convert(cleaned, cls), unknown
     except msgspec.ValidationError as error:
@@ -201,22 +205,36 @@ def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
         return _clean_object(shape.cls, value, path, unknown)
     if shape.form == "list" and isinstance(value, list | tuple):
         assert shape.item is not None
-        if shape.item.form == "scalar" and shape.item.scalar == "string":
+        if shape.item.form == "scalar" and shape.item.scalar == "string" and None not in value:
             return value
-        return [_clean(shape.item, item, f"{path}[{index}]", unknown) for index, item in enumerate(value)]
+        return [_clean_item(shape.item, item, f"{path}[{index}]", unknown) for index, item in enumerate(value)]
     if shape.form == "map" and isinstance(value, dict):
-        item_shape = shape.item
-        assert item_shape is not None
-        nothing = _NOTHING.get(item_shape.form)
-        return {
-            key: _clean(item_shape, nothing if item is None else item, f"{path}.{key}", unknown)
-            for key, item in value.items()
-        }
+        assert shape.item is not None
+        return {key: _clean_item(shape.item, item, f"{path}.{key}", unknown) for key, item in value.items()}
+    if shape.form == "scalar" and shape.scalar == "time":
+        return _in_utc(value, shape.micro)
     if shape.form == "scalar" and shape.scalar == "quantity":
         return _quantity_text(value)
     if shape.form == "scalar" and shape.scalar == "bytes":
         return base64_text.in_one_line(value)
     return msgspec.Raw(canonical.encode(value)) if shape.raw else value
+
+
+def _clean_item(shape: Shape, item: Any, path: str, unknown: list[str]) -> Any:
+    if item is None:
+        item = _NOTHING.get(shape.scalar if shape.form == "scalar" else shape.form)
+    return _clean(shape, item, path, unknown)
+
+
+def _in_utc(value: Any, has_microseconds: bool) -> Any:
+    """Return a time as Kubernetes stores it: in UTC, and in whole seconds unless the field has microseconds."""
+    if not isinstance(value, str) or (value.endswith("Z") and (has_microseconds or len(value) == _UTC_SECONDS_CHARS)):
+        return value
+    try:
+        moment: datetime = msgspec.convert(value, Time).astimezone(UTC)
+    except (msgspec.ValidationError, OverflowError):
+        return value
+    return moment if has_microseconds else moment.replace(microsecond=0)
 
 
 def _is_absent(field: FieldInfo, value: Any) -> bool:
@@ -238,8 +256,8 @@ def _quantity_text(value: Any) -> Any:
         return value
     if isinstance(value, int | float):
         value = str(value)
-    if isinstance(value, str) and quantity.is_valid(value):
-        return quantity.canonical(value)
+    if isinstance(value, str) and quantity.is_valid(value.strip()):
+        return quantity.canonical(value.strip())
     return value
 
 

@@ -112,8 +112,9 @@ def default_namespace(namespace: Namespace) -> Namespace:
     meta = namespace.metadata
     if meta.name and meta.labels.get(NAMESPACE_NAME_LABEL) != meta.name:
         namespace = with_metadata(namespace, labels={**meta.labels, NAMESPACE_NAME_LABEL: meta.name})
-    if not namespace.spec.finalizers and meta.deletion_timestamp is None:
-        namespace = change(namespace, spec=change(namespace.spec, finalizers=(NAMESPACE_FINALIZER,)))
+    if NAMESPACE_FINALIZER not in namespace.spec.finalizers and meta.deletion_timestamp is None:
+        finalizers = (*namespace.spec.finalizers, NAMESPACE_FINALIZER)
+        namespace = change(namespace, spec=change(namespace.spec, finalizers=finalizers))
     return change(namespace, status=fill(namespace.status, phase="Active"))
 
 

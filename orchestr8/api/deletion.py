@@ -15,6 +15,8 @@ from orchestr8.api.config import Namespace
 from orchestr8.api.custom.definition import CLEANUP_FINALIZER, CustomResourceDefinition
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.errors import Conflict, Invalid
 from orchestr8.limits import SECONDS_MAX
 
@@ -49,21 +51,34 @@ def delete(obj: Object, options: DeleteOptions, now: dt.datetime) -> RemoveNow |
     held = bool(finalizers) or (isinstance(obj, Namespace) and bool(obj.spec.finalizers))
     if not held and grace_seconds == 0:
         return RemoveNow()
-    meta = obj.metadata
-    if meta.deletion_timestamp is not None:
-        return MarkedForDeletion(_shortened(with_metadata(obj, finalizers=finalizers), grace_seconds, now))
-    deadline = now.replace(microsecond=0) + dt.timedelta(seconds=grace_seconds)
-    marked = with_metadata(
-        obj,
-        deletion_timestamp=deadline,
-        deletion_grace_period_seconds=grace_seconds,
-        finalizers=finalizers,
-        generation=meta.generation + 1 if meta.generation is not None else None,
-    )
+    marked = with_metadata(mark(obj, grace_seconds, now), finalizers=finalizers)
     if isinstance(marked, Namespace):
         terminating = msgspec.structs.replace(marked.status, phase="Terminating")
-        return MarkedForDeletion(msgspec.structs.replace(marked, status=terminating))
+        marked = msgspec.structs.replace(with_metadata(marked, deletion_grace_period_seconds=None), status=terminating)
     return MarkedForDeletion(marked)
+
+
+def mark(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:
+    """Return the object marked for deletion, with so many seconds to end. One that is marked only gets less time."""
+    meta = obj.metadata
+    if meta.deletion_timestamp is not None:
+        return _shortened(obj, grace_seconds, now)
+    return with_metadata(
+        obj,
+        deletion_timestamp=now.replace(microsecond=0) + dt.timedelta(seconds=grace_seconds),
+        deletion_grace_period_seconds=grace_seconds,
+        generation=meta.generation + 1 if meta.generation is not None else None,
+    )
+
+
+def orphans_by_default(obj: Object, options: DeleteOptions) -> bool:
+    """Return whether a client's DELETE leaves the object's pods behind although it does not say so.
+
+    Kubernetes keeps this for its two oldest workloads. kubectl and our command line always name a policy.
+    """
+    says_nothing = options.propagation_policy is None and options.orphan_dependents is None
+    is_first = obj.metadata.deletion_timestamp is None and FOREGROUND_FINALIZER not in obj.metadata.finalizers
+    return says_nothing and is_first and isinstance(obj, Job | ReplicationController)
 
 
 def is_finished(obj: Object) -> bool:

@@ -1,6 +1,6 @@
-"""Warn of what is valid but hardly intended, in the words of Kubernetes.
+"""Warn of what is valid but hardly intended in a pod or a template, in the words of Kubernetes.
 
-Source: the warnings of Kubernetes' API server for pods, templates, claims and volumes.
+Source: the warnings of Kubernetes' API server.
 """
 
 from __future__ import annotations
@@ -11,8 +11,6 @@ from typing import Any
 from orchestr8.api import quantity
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.pod import Container, EphemeralContainer, NodeSelectorTerm, Pod, PodSpec, PodTemplateSpec
-from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import OLD_CLASS, PersistentVolume
 from orchestr8.api.workloads.jobs import CronJob
 from orchestr8.api.workloads.replication_controller import PodTemplate
 
@@ -25,43 +23,48 @@ OLD_LABELS = {
 }
 _SINCE_1_14 = ("beta.kubernetes.io/arch", "beta.kubernetes.io/os")
 _BYTES = ("memory", "ephemeral-storage")
-_CRITICAL = "scheduler.alpha.kubernetes.io/critical-pod"
+_SECCOMP = 'non-functional in v1.27+; use the "seccompProfile" field instead'
+# By the whole key, or by the prefix that a container's name follows.
+_OLD_ANNOTATIONS = {
+    "scheduler.alpha.kubernetes.io/critical-pod": 'non-functional in v1.16+; use the "priorityClassName" field instead',
+    "security.alpha.kubernetes.io/sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
+    "security.alpha.kubernetes.io/unsafe-sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
+    "seccomp.security.alpha.kubernetes.io/pod": _SECCOMP,
+    "container.seccomp.security.alpha.kubernetes.io": _SECCOMP,
+    "container.apparmor.security.beta.kubernetes.io": 'deprecated since v1.30; use the "appArmorProfile" field instead',
+}
 _NO_SELECTOR = "labelSelector: a null labelSelector results in matching no pod"
 
 _Containers = tuple[tuple[str, Container | EphemeralContainer], ...]
 
 
 def field_warnings(obj: Object) -> Iterator[str]:
-    """Yield the warnings for a new object, or for one whose spec has changed."""
-    if isinstance(obj, PersistentVolumeClaim | PersistentVolume):
-        if OLD_CLASS in obj.metadata.annotations:
-            field = f"metadata.annotations[{OLD_CLASS}]"
-            yield f'{field}: deprecated since v1.8; use "storageClassName" attribute instead'
-        if isinstance(obj, PersistentVolumeClaim) and obj.spec.resources is not None:
-            yield from _fractions(obj.spec.resources.requests, "spec.resources.requests", ("storage",))
-        return
+    """Yield the warnings about the pod that ``obj`` is or makes."""
     pod = _pod_of(obj)
     if pod is None:
         return
     above, meta, spec = pod
-    if _CRITICAL in meta.annotations:
-        field = f"{above}metadata.annotations[{_CRITICAL}]"
-        yield f'{field}: non-functional in v1.16+; use the "priorityClassName" field instead'
+    for key in meta.annotations:
+        if advice := _OLD_ANNOTATIONS.get(key) or _OLD_ANNOTATIONS.get(key.partition("/")[0]):
+            yield f"{above}metadata.annotations[{key}]: {advice}"
     path = f"{above}spec"
+    if (spec.termination_grace_period_seconds or 0) < 0:
+        advice = "must be >= 0; negative values are invalid and will be treated as 1"
+        yield f"{path}.terminationGracePeriodSeconds: {advice}"
     yield from _placement_warnings(spec, path)
     yield from _repeated((each.ip for each in spec.host_aliases), f"{path}.hostAliases", "ip")
     yield from _repeated((each.name or "" for each in spec.image_pull_secrets), f"{path}.imagePullSecrets", "name")
     for index, secret in enumerate(spec.image_pull_secrets):
         if not secret.name:
             yield f'{path}.imagePullSecrets[{index}].name: invalid empty name ""'
-    yield from _fractions(spec.overhead, f"{path}.overhead")
+    yield from fraction_warnings(spec.overhead, f"{path}.overhead")
     lists = (("initContainers", spec.init_containers), ("containers", spec.containers))
     lists += (("ephemeralContainers", spec.ephemeral_containers),)  # type: ignore[assignment]
     containers = tuple((f"{path}.{field}[{i}]", each) for field, those in lists for i, each in enumerate(those))
     for field_path, container in containers:
         if container.resources is not None:
-            yield from _fractions(container.resources.limits, f"{field_path}.resources.limits")
-            yield from _fractions(container.resources.requests, f"{field_path}.resources.requests")
+            yield from fraction_warnings(container.resources.limits, f"{field_path}.resources.limits")
+            yield from fraction_warnings(container.resources.requests, f"{field_path}.resources.requests")
         yield from _hidden_variables(container, field_path)
     yield from _ports(containers)
 
@@ -130,7 +133,7 @@ def _repeated(values: Iterable[str], path: str, field: str) -> Iterator[str]:
         earlier.add(value)
 
 
-def _fractions(amounts: Mapping[str, str], path: str, names: tuple[str, ...] = _BYTES) -> Iterator[str]:
+def fraction_warnings(amounts: Mapping[str, str], path: str, names: tuple[str, ...] = _BYTES) -> Iterator[str]:
     for name in names:
         if name in amounts and quantity.is_valid(amounts[name]) and quantity.nanos(amounts[name]) % 10**9:
             yield f'{path}[{name}]: fractional byte value "{amounts[name]}" is invalid, must be an integer'
@@ -162,8 +165,11 @@ def _ports(containers: _Containers) -> Iterator[str]:
                 yield f"{item_path}: duplicate port definition with {other}"
             elif other := same.get((*number, 0)) if on_host else same.get(number):
                 yield f"{item_path}: overlapping port definition with {other}"
-            elif on_host and (other := same.get((*number, on_host, not at))):
+            if on_host and (other := same.get((*number, on_host, not at))):
                 yield f"{item_path}: dangerously ambiguous port definition with {other}"
+            if at and not on_host:
+                shown = f"Name:{port.name or ''} HostPort:0 ContainerPort:{number[0]} Protocol:{number[1]} HostIP:{at}"
+                yield f"{item_path}: hostIP set without hostPort: {{{shown}}}"
             kinds: list[tuple[Any, ...]] = [number, (*number, on_host, at), (*number, on_host, bool(at))]
             for kind in kinds if on_host else (*kinds, (*number, 0)):
                 same.setdefault(kind, item_path)

@@ -11,12 +11,13 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from orchestr8.client import access
+from orchestr8.api.kind import Kind
+from tests.kubernetes.known_differences import is_known
 from tests.kubernetes.server import Server
 from tests.unit.master.apiserver.local_api import Api
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
-ABSENT = "(absent)"
 # What each server draws or counts for itself. Whether it is there is compared, its value is not.
 _CHOSEN = frozenset(
     {
@@ -50,7 +51,10 @@ class Kubernetes:
     def ask(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> Answer:
         payload = None if body is None else json.dumps(body)
         self._connection.request(method, path, payload, {"Content-Type": content_type, "Accept": JSON})
-        response = self._connection.getresponse()
+        try:
+            response = self._connection.getresponse()
+        except http.client.RemoteDisconnected:  # that is how it answers a request on which it panics
+            return Answer(500, (), {"message": "the connection was closed"})
         return _answer(response.status, response.headers.get_all("Warning", []), response.read())
 
     def close(self) -> None:
@@ -73,17 +77,48 @@ class Yardstick:
         return theirs, await ask_ours(self.api, method, path, body, content_type)
 
 
-def value_differences(theirs: Any, ours: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
-    """Yield path, Kubernetes' value and ours for every place at which two objects differ."""
+def collection_path(kind: Kind) -> str:
+    scope = "namespaces/default/" if kind.namespaced else ""
+    return f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{scope}{kind.plural}"
+
+
+def unknown_differences(kind: str, theirs: Answer, ours: Answer) -> list[str]:
+    """Return a line for each difference that known_differences.py does not explain."""
+    return [line for each in _differences(theirs, ours) if not is_known(line := f"{kind}: {each}")]
+
+
+def _differences(theirs: Answer, ours: Answer) -> Iterator[str]:
+    if theirs.is_success and not ours.is_success:
+        yield from (f"refused: {cause}" for cause in _causes(ours.value))
+    elif theirs.status != ours.status:
+        yield f"status {theirs.status} in Kubernetes, {ours.status} here: {theirs.value.get('message')}"
+    elif theirs.is_success:
+        yield from (f"only Kubernetes warns: {each}" for each in theirs.warnings if each not in ours.warnings)
+        yield from (f"only we warn: {each}" for each in ours.warnings if each not in theirs.warnings)
+    if theirs.status == ours.status and (theirs.is_success or theirs.status == 409):
+        for path, their_value, our_value in _value_differences(theirs.value, ours.value):
+            yield f"{path} is {their_value!r} in Kubernetes, {our_value!r} here"
+
+
+def _causes(status: dict[str, Any]) -> list[str]:
+    causes = status.get("details", {}).get("causes", [])
+    return [f"{cause['field']}: {cause['message']}" for cause in causes] or [status["message"]]
+
+
+def _value_differences(theirs: Any, ours: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """Yield path, Kubernetes' value and ours for every place at which two objects differ.
+
+    Null counts as absent, and where Go writes null for an empty list, ours may be ``[]``.
+    """
     if isinstance(theirs, dict) and isinstance(ours, dict):
         for key in sorted((theirs.keys() | ours.keys()) - {"managedFields"}):
             if not (key in _CHOSEN and theirs.get(key) and ours.get(key)):
                 below = f"{path}.{key}" if path else key
-                yield from value_differences(theirs.get(key, ABSENT), ours.get(key, ABSENT), below)
+                yield from _value_differences(theirs.get(key), ours.get(key), below)
     elif isinstance(theirs, list) and isinstance(ours, list) and len(theirs) == len(ours):
         for index, pair in enumerate(zip(theirs, ours, strict=True)):
-            yield from value_differences(*pair, f"{path}[{index}]")
-    elif theirs != ours:
+            yield from _value_differences(*pair, f"{path}[{index}]")
+    elif theirs != ours and (theirs, ours) != (None, []):
         yield path, theirs, ours
 
 

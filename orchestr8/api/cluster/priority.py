@@ -99,6 +99,7 @@ def _priority_class_row(priority_class: PriorityClass, now: dt.datetime) -> list
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=PriorityClass,
+        generation=True,
         short_names=("pc",),
         namespaced=False,
         defaults=default_priority_class,

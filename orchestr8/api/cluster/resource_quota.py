@@ -16,7 +16,8 @@ from orchestr8.api.pods.container_rules import check_quantities
 TERMINATING, NOT_TERMINATING = "Terminating", "NotTerminating"
 BEST_EFFORT, NOT_BEST_EFFORT = "BestEffort", "NotBestEffort"
 PRIORITY_CLASS = "PriorityClass"
-SCOPES = (BEST_EFFORT, NOT_BEST_EFFORT, NOT_TERMINATING, PRIORITY_CLASS, TERMINATING)
+CROSS_NAMESPACE = "CrossNamespacePodAffinity"
+SCOPES = (BEST_EFFORT, CROSS_NAMESPACE, NOT_BEST_EFFORT, NOT_TERMINATING, PRIORITY_CLASS, TERMINATING)
 # Kinds whose number has a short name beside count/RESOURCE.GROUP.
 SHORT_COUNTS = {
     "ConfigMap": "configmaps",
@@ -34,9 +35,9 @@ class ScopedResourceSelectorRequirement(ApiStruct, frozen=True, kw_only=True):
     """A ScopedResourceSelectorRequirement is one condition that a pod must meet to count."""
 
     operator: Annotated[str, about("In, NotIn, Exists or DoesNotExist.")] = always("")
-    scope_name: Annotated[str, about("Terminating, NotTerminating, BestEffort, NotBestEffort or PriorityClass.")] = (
-        always("")
-    )
+    scope_name: Annotated[
+        str, about("(Not)Terminating, (Not)BestEffort, PriorityClass or CrossNamespacePodAffinity.")
+    ] = always("")
     values: Annotated[tuple[str, ...], about("Names of priority classes, for In and NotIn.")] = ()
 
 
@@ -111,7 +112,7 @@ def _check_scopes(errors: FieldErrors, quota: ResourceQuota, scopes: tuple[str, 
     for scope in sorted(set(scopes)):
         errors.one_of(path, scope, SCOPES, optional=False)
         allowed = ("pods",) if scope == BEST_EFFORT else ("pods", *COMPUTE)
-        if scope in SCOPES and (others := sorted(quota.spec.hard.keys() - set(allowed))):
+        if scope in SCOPES and (others := sorted((quota.spec.hard.keys() & _KNOWN) - set(allowed))):
             errors.invalid(path, scope, f"unsupported scope applied to resource {', '.join(others)}")
     for pair in _OPPOSITES:
         if set(pair) <= set(scopes):

@@ -118,6 +118,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=EndpointSlice,
+        generation=True,
         level=0,
         defaults=default_endpoint_slice,
         validate=check_endpoint_slice,

@@ -9,7 +9,7 @@ from orchestr8.api import syntax
 from orchestr8.api.cluster.ingress_settings import check_host
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age, first_few
 from orchestr8.api.field_errors import FieldErrors
-from orchestr8.api.fields import ApiStruct, Int32, about, always, empty
+from orchestr8.api.fields import ApiStruct, Int32, about, always, change, empty, fill
 from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 
@@ -183,9 +183,19 @@ def check_ingress(errors: FieldErrors, ingress: Ingress) -> None:
             _check_backend(errors, path.backend, f"{at}.backend")
     for index, tls in enumerate(spec.tls):
         for position, host in enumerate(tls.hosts):
-            check_host(errors, host, f"spec.tls[{index}].hosts[{position}]")
+            if syntax.subdomain(host):  # unlike a rule's host, it may be an IPv4 address
+                check_host(errors, host, f"spec.tls[{index}].hosts[{position}]")
         if tls.secret_name and (problem := syntax.subdomain(tls.secret_name)):
             errors.invalid(f"spec.tls[{index}].secretName", tls.secret_name, problem)
+
+
+def default_ingress_class(each: IngressClass) -> IngressClass:
+    parameters = each.spec.parameters
+    return (
+        each
+        if parameters is None
+        else change(each, spec=change(each.spec, parameters=fill(parameters, scope="Cluster")))
+    )
 
 
 def check_ingress_class(errors: FieldErrors, each: IngressClass) -> None:
@@ -279,6 +289,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=IngressClass,
+        defaults=default_ingress_class,
         namespaced=False,
         generation=True,
         validate=check_ingress_class,

@@ -276,6 +276,7 @@ KINDS: tuple[Kind, ...] = (
     Kind(
         cls=NetworkPolicy,
         short_names=("netpol",),
+        generation=True,
         defaults=default_network_policy,
         validate=check_network_policy,
         columns=(NAME, Column("Pod-Selector", "Labels of the pods that the policy is about."), AGE),

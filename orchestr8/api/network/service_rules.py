@@ -15,6 +15,7 @@ from orchestr8.api.network.reservations import special_purpose_problem
 from orchestr8.api.network.service import (
     HEADLESS,
     ClientIPConfig,
+    LoadBalancerStatus,
     Service,
     ServicePort,
     ServiceSpec,
@@ -56,6 +57,8 @@ def _default_internal(spec: ServiceSpec) -> ServiceSpec:
 def carry_over_service(old: Service, new: Service) -> Service:
     """Return ``new`` with the addresses and node ports of ``old`` that it leaves out, as far as its type has them."""
     before, after = old.spec, new.spec
+    if before.type == "LoadBalancer" != after.type:
+        new = change(new, status=change(new.status, load_balancer=LoadBalancerStatus()))
     if before.type == "ExternalName":
         return new
     if after.type == "ExternalName":

@@ -48,7 +48,7 @@ def check_container(errors: FieldErrors, container: Container, path: str, volume
         errors.invalid(f"{path}.name", container.name, problem)
     if not container.image:
         errors.required(f"{path}.image")
-    elif container.image != container.image.strip():
+    elif container.image != container.image.strip() and "template." not in path:  # tools write placeholders there
         errors.invalid(f"{path}.image", container.image, "must not have leading or trailing whitespace")
     errors.one_of(f"{path}.imagePullPolicy", container.image_pull_policy, ("Always", "IfNotPresent", "Never"))
     errors.one_of(
@@ -95,8 +95,6 @@ def _check_ports(errors: FieldErrors, ports: tuple[ContainerPort, ...], path: st
             errors.invalid(f"{item_path}.containerPort", port.container_port, problem)
         if port.host_port and (problem := syntax.port(port.host_port)):
             errors.invalid(f"{item_path}.hostPort", port.host_port, problem)
-        if port.host_ip and (problem := syntax.address(port.host_ip)):
-            errors.invalid(f"{item_path}.hostIP", port.host_ip, problem)
         errors.one_of(f"{item_path}.protocol", port.protocol, PROTOCOLS)
 
 
@@ -274,8 +272,6 @@ def _check_mounts(errors: FieldErrors, container: Container, path: str, volumes:
             errors.required(f"{item_path}.mountPath")
         elif mount.mount_path in taken:
             errors.invalid(f"{item_path}.mountPath", mount.mount_path, "must be unique")
-        elif ":" in mount.mount_path:
-            errors.invalid(f"{item_path}.mountPath", mount.mount_path, "must not contain ':'")
         taken.add(mount.mount_path)
         if mount.sub_path:
             check_inner_path(errors, mount.sub_path, f"{item_path}.subPath")

@@ -7,6 +7,7 @@ from typing import TypeVar
 from orchestr8.api import quantity
 from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.fields import change, fill
+from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import (
     Container,
     DownwardAPIVolumeFile,
@@ -51,6 +52,8 @@ def _default_whole_spec(spec: PodSpec) -> tuple[PodSpec, str]:
         init_containers=tuple(_request_what_is_limited(container) for container in spec.init_containers),
     )
     spec = change(spec, resources=_whole(spec))
+    if (spec.termination_grace_period_seconds or 0) < 0:
+        spec = change(spec, termination_grace_period_seconds=1)
     return spec, qos_class(Pod(spec=spec))
 
 
@@ -189,7 +192,7 @@ def _volume(volume: Volume) -> Volume:
         projected = fill(volume.projected, default_mode=VOLUME_FILE_MODE)
         volume = change(volume, projected=change(projected, sources=tuple(map(_projection, projected.sources))))
     if volume.ephemeral is not None and (template := volume.ephemeral.volume_claim_template) is not None:
-        template = change(template, spec=default_claim_spec(template.spec))
+        template = change(fill(template, metadata=ObjectMeta()), spec=default_claim_spec(template.spec))
         volume = change(volume, ephemeral=change(volume.ephemeral, volume_claim_template=template))
     if volume.image is not None:
         volume = change(volume, image=fill(volume.image, pull_policy=pull_policy(volume.image.reference or "")))

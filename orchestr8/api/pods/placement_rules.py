@@ -159,7 +159,8 @@ def _check_label_keys(errors: FieldErrors, keys: tuple[str, ...], selector: Labe
 def _check_spread(errors: FieldErrors, constraint: TopologySpreadConstraint, path: str) -> None:
     if constraint.max_skew <= 0:
         errors.invalid(f"{path}.maxSkew", constraint.max_skew, "must be greater than zero")
-    _check_topology_key(errors, constraint.topology_key, path)
+    if not constraint.topology_key:
+        errors.required(f"{path}.topologyKey", "can not be empty")
     errors.one_of(
         f"{path}.whenUnsatisfiable", constraint.when_unsatisfiable, ("DoNotSchedule", "ScheduleAnyway"), optional=False
     )

@@ -15,6 +15,7 @@ from orchestr8.api.metadata_rules import check_metadata
 from orchestr8.api.pods.confinement import check_confinement
 from orchestr8.api.pods.container_rules import check_container, check_ids
 from orchestr8.api.pods.defaults import carry_over_pod, default_pod
+from orchestr8.api.pods.gated_pods import check_narrowed_nodes, with_nodes_of
 from orchestr8.api.pods.placement_rules import check_placement
 from orchestr8.api.pods.pod import Binding, Container, Eviction, Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.pods.resize import check_policies, check_whole
@@ -68,7 +69,8 @@ def _check_spec(errors: FieldErrors, spec: PodSpec, path: str) -> None:
             check_claim_spec(errors, template.spec, f"{path}.volumes[{index}].ephemeral.volumeClaimTemplate.spec")
     _check_containers(errors, spec, path)
     errors.one_of(f"{path}.restartPolicy", spec.restart_policy, ("Always", "OnFailure", "Never"), optional=False)
-    errors.seconds(f"{path}.terminationGracePeriodSeconds", spec.termination_grace_period_seconds, 0)
+    # A template may have a negative one, which is 1 in its pods.
+    errors.seconds(f"{path}.terminationGracePeriodSeconds", max(0, spec.termination_grace_period_seconds or 0), 0)
     errors.seconds(f"{path}.activeDeadlineSeconds", spec.active_deadline_seconds, 1)
     _check_names(errors, spec, path)
     _check_dns(errors, spec, path)
@@ -110,7 +112,8 @@ def _check_containers(errors: FieldErrors, spec: PodSpec, path: str) -> None:
             if container.name and container.name in names:
                 errors.duplicate(f"{item_path}.name", container.name)
             names.add(container.name)
-            _check_host_ports(errors, container, item_path, bool(spec.host_network), host_ports)
+            taken = host_ports if field == "containers" else set()  # init containers run one after the other
+            _check_host_ports(errors, container, item_path, bool(spec.host_network), taken)
             if field == "initContainers":
                 _check_init(errors, container, item_path)
 
@@ -200,6 +203,9 @@ def check_pod_update(errors: FieldErrors, old: Pod, new: Pod) -> None:
     if not set(new.spec.scheduling_gates) <= set(old.spec.scheduling_gates):
         errors.forbidden("spec.schedulingGates", "only deletion is allowed")
     fixed = _with_mutable_parts_of(old.spec, new.spec)
+    if old.spec.scheduling_gates:
+        check_narrowed_nodes(errors, old.spec, new.spec)
+        fixed = with_nodes_of(old.spec, fixed)
     if fixed != old.spec and fixed != default_pod(old).spec:  # an earlier version has stored fewer defaults
         errors.forbidden("spec", f"pod updates may not change fields other than {_MUTABLE}")
 

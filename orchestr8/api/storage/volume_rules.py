@@ -84,7 +84,6 @@ def check_claim_spec(errors: FieldErrors, spec: PersistentVolumeClaimSpec, path:
     if spec.selector is not None:
         check_selector(errors, spec.selector, f"{path}.selector")
     _check_name(errors, spec.storage_class_name, f"{path}.storageClassName")
-    _check_name(errors, spec.volume_name, f"{path}.volumeName")
     errors.one_of(f"{path}.volumeMode", spec.volume_mode, VOLUME_MODES)
 
 

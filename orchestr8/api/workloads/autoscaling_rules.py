@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable
 from typing import Any
 
 from orchestr8.api import quantity
@@ -137,8 +136,8 @@ def _check_identifier(errors: FieldErrors, metric: MetricIdentifier, path: str) 
         check_selector(errors, metric.selector, f"{path}.selector")
 
 
-def _check_target(errors: FieldErrors, target: MetricTarget, allowed: Iterable[str], path: str) -> None:
-    """Check that exactly one of the ``allowed`` amounts is set, and that it is positive."""
+def _check_target(errors: FieldErrors, target: MetricTarget, allowed: tuple[str, ...], path: str) -> None:
+    """Check that one of the ``allowed`` amounts is set, for a resource only one, and that all are positive."""
     errors.one_of(f"{path}.type", target.type, ("AverageValue", "Utilization", "Value"), optional=False)
     amounts = {
         "averageUtilization": target.average_utilization,
@@ -147,14 +146,12 @@ def _check_target(errors: FieldErrors, target: MetricTarget, allowed: Iterable[s
     }
     set_amounts = {field: amount for field, amount in amounts.items() if amount is not None}
     names = " or ".join(allowed)
-    if not set_amounts:
+    if not set_amounts.keys() & set(allowed):
         errors.required(f"{path}.{next(iter(allowed))}", f"must set {names}")
-    elif len(set_amounts) > 1:
+    elif "averageUtilization" in allowed and set_amounts.keys() >= set(allowed):
         errors.forbidden(f"{path}.{next(iter(set_amounts))}", f"only one of {names} may be set")
     for field, amount in set_amounts.items():
-        if field not in allowed:
-            errors.forbidden(f"{path}.{field}", f"must set {names} here")
-        elif isinstance(amount, str) and not quantity.is_valid(amount):
+        if isinstance(amount, str) and not quantity.is_valid(amount):
             errors.invalid(f"{path}.{field}", amount, "must be a quantity, such as 500m or 128Mi")
         elif (quantity.parse(amount) if isinstance(amount, str) else amount) <= 0:
             errors.invalid(f"{path}.{field}", amount, "must be greater than 0")

@@ -71,7 +71,7 @@ def _select_pods(job: Job, spec: JobSpec) -> JobSpec:
     if not own.keys() <= labels.keys():
         metadata = change(spec.template.metadata, labels={**own, **labels})
         spec = change(spec, template=change(spec.template, metadata=metadata))
-    if spec.selector is None:
+    if spec.selector in (None, LabelSelector()):
         spec = change(spec, selector=LabelSelector(match_labels={CONTROLLER_UID_LABEL: job.metadata.uid}))
     return spec
 

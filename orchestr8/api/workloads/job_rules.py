@@ -296,7 +296,7 @@ def _check_success_rule(errors: FieldErrors, rule: SuccessPolicyRule, completion
         among = len(indexes)
         if not among or indexes != indexes.below(completions):
             errors.invalid(field_path, text, f"must name indexes below the completions, {completions}")
-    errors.at_least(f"{path}.succeededCount", rule.succeeded_count, 1)
+    errors.at_least(f"{path}.succeededCount", rule.succeeded_count, 0)
     if (rule.succeeded_count or 0) > among:
         errors.invalid(f"{path}.succeededCount", rule.succeeded_count, f"must be less than or equal to {among}")
 

@@ -141,6 +141,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=PodTemplate,
+        generation=True,
         defaults=default_pod_template,
         validate=check_pod_template,
         columns=(

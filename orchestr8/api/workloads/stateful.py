@@ -185,7 +185,6 @@ def check_stateful_set(errors: FieldErrors, stateful_set: StatefulSet) -> None:
     spec = stateful_set.spec
     errors.at_least("spec.replicas", spec.replicas, 0)
     errors.at_least("spec.minReadySeconds", spec.min_ready_seconds, 0)
-    errors.at_least("spec.revisionHistoryLimit", spec.revision_history_limit, 0)
     errors.at_least("spec.ordinals.start", spec.ordinals.start if spec.ordinals is not None else 0, 0)
     errors.one_of("spec.podManagementPolicy", spec.pod_management_policy, ("OrderedReady", "Parallel"))
     if spec.service_name and (problem := syntax.label(spec.service_name)):

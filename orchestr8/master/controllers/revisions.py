@@ -196,7 +196,8 @@ def read_history(
     idle = [each for each in known if each.metadata.name not in used_names and revision_of(each) not in used_names]
     limit = workload.spec.revision_history_limit
     surplus = len(idle) - (_HISTORY_LIMIT if limit is None else limit)
-    writes += [Remove(each) for each in idle[: max(0, surplus)]]
+    if (limit or 0) >= 0:  # a negative limit keeps all
+        writes += [Remove(each) for each in idle[: max(0, surplus)]]
     return TemplateHistory(current, update, collisions, tuple(writes))
 
 

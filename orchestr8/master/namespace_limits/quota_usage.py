@@ -17,6 +17,7 @@ from orchestr8.api.custom.object import CustomObject, kind_name
 from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods import resources as pod_resources
+from orchestr8.api.pods.placement import Affinity, PodAffinityTerm
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
@@ -165,6 +166,15 @@ def _service_amounts(service: Service) -> Iterator[tuple[str, int]]:
         yield "services.nodeports", _ONE * sum(bool(port.node_port) for port in spec.ports)
 
 
+def _affinity_terms(pod: Pod) -> Iterator[PodAffinityTerm]:
+    affinity = pod.spec.affinity or Affinity()
+    for rules in (affinity.pod_affinity, affinity.pod_anti_affinity):
+        if rules is None:
+            continue
+        yield from rules.required_during_scheduling_ignored_during_execution
+        yield from (each.pod_affinity_term for each in rules.preferred_during_scheduling_ignored_during_execution)
+
+
 def _in_scope(scope: ScopedResourceSelectorRequirement, pod: Pod) -> bool:
     match scope.scope_name:
         case resource_quota.TERMINATING:
@@ -175,6 +185,8 @@ def _in_scope(scope: ScopedResourceSelectorRequirement, pod: Pod) -> bool:
             return qos_class(pod) == "BestEffort"
         case resource_quota.NOT_BEST_EFFORT:
             return qos_class(pod) != "BestEffort"
+        case resource_quota.CROSS_NAMESPACE:
+            return any(term.namespaces or term.namespace_selector is not None for term in _affinity_terms(pod))
     name = pod.spec.priority_class_name or ""
     match scope.operator:
         case "In":

@@ -133,13 +133,6 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
         "'..'",
     ),
     ("Pod", "spec.restartPolicy", "Sometimes", "spec.restartPolicy", "Unsupported value"),
-    (
-        "Pod",
-        "spec.terminationGracePeriodSeconds",
-        -1,
-        "spec.terminationGracePeriodSeconds",
-        "greater than or equal to 0",
-    ),
     ("Pod", "spec.terminationGracePeriodSeconds", 10**12, "spec.terminationGracePeriodSeconds", "less than or equal"),
     ("Pod", "spec.activeDeadlineSeconds", 10**12, "spec.activeDeadlineSeconds", "less than or equal to 2147483647"),
     ("Pod", "spec.tolerations[0].effect", "Never", "spec.tolerations[0].effect", "NoExecute"),

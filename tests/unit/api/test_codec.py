@@ -28,7 +28,7 @@ SCALARS: dict[str, st.SearchStrategy[Any]] = {
     "string": texts,
     "integer": st.integers(-(2**31), 2**31 - 1),
     "boolean": st.booleans(),
-    "time": moments,
+    "time": moments.map(lambda moment: moment.replace(microsecond=0)),
     "bytes": st.binary(max_size=8),
     "quantity": st.sampled_from(["0", "1", "500m", "64Mi"]),
     "int-or-string": st.one_of(st.integers(0, 100), texts),
@@ -49,7 +49,7 @@ def values(shape: Shape, depth: int) -> st.SearchStrategy[Any]:
         case "free":
             free = st.dictionaries(texts, st.one_of(texts, st.integers(-9, 9), st.booleans()), max_size=2)
             return free.map(lambda value: msgspec.Raw(RAW.encode(value))) if shape.raw else free
-    return SCALARS[shape.scalar]
+    return moments if shape.micro else SCALARS[shape.scalar]
 
 
 def nouns(cls: type[ApiStruct], depth: int) -> st.SearchStrategy[Any]:

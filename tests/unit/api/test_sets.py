@@ -109,7 +109,7 @@ def test_defaults(kind: str, fields: dict[str, Any], expected: dict[str, Any]) -
             HPA,
             f"{CPU}.target",
             {"type": "Value", "value": "1"},
-            f"{CPU}.target.value",
+            f"{CPU}.target.averageUtilization",
             "must set averageUtilization or",
         ),
         (HPA, f"{CPU}.target", {"type": "Utilization"}, f"{CPU}.target.averageUtilization", "must set"),

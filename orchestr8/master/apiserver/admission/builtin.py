@@ -24,12 +24,14 @@ from orchestr8.api.custom.object import CustomObject, with_status
 from orchestr8.api.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import DEFAULT_CLASS, OLD_CLASS, Ingress, IngressClass
-from orchestr8.api.network.service import Service
+from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
 from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Cause, Forbidden
@@ -65,7 +67,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
     obj = with_request_namespace(target, obj)
     meta = obj.metadata
     raise_invalid(target, meta.name, too_large(obj, codec.size(obj)))  # before defaults make it larger
-    if meta.resource_version:
+    if (meta.resource_version or "").isdecimal() and (meta.resource_version or "").strip("0"):
         raise BadRequest("metadata.resourceVersion: should not be set on objects to be created")
     check_not_terminating(view, target)
     name = meta.name
@@ -78,6 +80,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
         creation_timestamp=to_seconds(context.now),
         deletion_timestamp=None,
         deletion_grace_period_seconds=None,
+        resource_version=None,
         generation=1 if target.kind.generation else None,
         self_link=None,
     )
@@ -165,6 +168,12 @@ def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> _Fi
 
 def _generation_content(target: ResourceTarget, obj: Any) -> Any:
     """Return the part of an object whose changes metadata.generation counts."""
+    if isinstance(obj, Deployment) and not target.subresource:
+        return obj.spec, obj.metadata.annotations  # its ReplicaSet gets them
+    if isinstance(obj, EndpointSlice):
+        return obj.endpoints, obj.ports, obj.metadata.labels
+    if isinstance(obj, PodTemplate):
+        return obj.template
     if not isinstance(obj, CustomObject):
         return _spec(obj)
     return with_status(obj, None).content if target.kind.subresource("status") is not None else obj.content

@@ -17,11 +17,11 @@ from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Lease, Node, NodeSpec
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.rules import validate_custom
-from orchestr8.api.field_warnings import field_warnings
 from orchestr8.api.meta import controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import EndpointSlice, Service, ServiceSpec
+from orchestr8.api.object_warnings import object_warnings
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
@@ -132,7 +132,7 @@ def _warn_of_typos(request: AdmissionRequest) -> tuple[str, ...]:
     """
     if not request.spec_changed or (request.old is not None and isinstance(request.new, Pod)):
         return ()
-    return tuple(islice(field_warnings(request.new), _TYPO_WARNINGS))
+    return tuple(islice(object_warnings(request.new, is_new=request.old is None), _TYPO_WARNINGS))
 
 
 def _check_limit_ranges(request: AdmissionRequest) -> tuple[str, ...]:

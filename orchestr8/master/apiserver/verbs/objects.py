@@ -19,8 +19,11 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.deletion import MarkedForDeletion
+from orchestr8.api.fields import change
 from orchestr8.api.kind import Kind
 from orchestr8.api.meta import DeleteOptions, ListMeta, Object, with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.jobs import Job
 from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission import cluster_settings, managed_fields
@@ -50,6 +53,10 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 _CONCURRENT_DELETES = 32
+_PODS_ARE_KEPT = (
+    "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set"
+    " propagationPolicy=Orphan to suppress this warning"
+)
 
 # DELETE returns the object itself for these kinds, and a Status for all others. Source: Kubernetes.
 _RETURNED_WHEN_DELETED = frozenset(
@@ -196,7 +203,11 @@ class ObjectHandler:
             return success_response(
                 StatusSubject(target.name, target.kind.group, target.kind.plural, written.obj.metadata.uid)
             )
-        return Response(body=written.json)
+        if written.gone and isinstance(written.obj, Pod):
+            return Response(body=await writes.encode_object(deletion.mark(written.obj, 0, self._deps.clock.now())))
+        is_silent = options.propagation_policy is None and options.orphan_dependents is None
+        warnings = [_PODS_ARE_KEPT] if is_silent and isinstance(written.obj, Job) else []
+        return Response(body=written.json, headers=warning_headers(warnings))
 
     async def delete_object(
         self,
@@ -220,7 +231,10 @@ class ObjectHandler:
 
         async def decide(old: Any, view: View) -> Object | Removed | ChargedWrite:
             await chain.delete(old, view)
-            outcome = deletion.delete(prepare(old), options, chain.context.now)
+            meant = (
+                change(options, propagation_policy="Orphan") if deletion.orphans_by_default(old, options) else options
+            )
+            outcome = deletion.delete(prepare(old), meant, chain.context.now)
             if not isinstance(outcome, MarkedForDeletion) and isinstance(old, ClusterSettings):
                 replaced.append(old)
                 return cluster_settings.reset_settings(old, view, chain.context)

@@ -82,7 +82,7 @@ async def test_use_is_told_from_the_beginning_and_follows_what_comes_and_goes(
     assert used(api) == {name: "0"}
     made = await api.made("POST", path_of(kind), example(kind))
     assert used(api) == {name: "1"}
-    await api.made("DELETE", f"{path_of(kind)}/{made['metadata']['name']}")
+    await api.made("DELETE", f"{path_of(kind)}/{made['metadata']['name']}?propagationPolicy=Background")
     control(api, resource_quotas)
     assert used(api) == {name: "0"}
 
@@ -162,3 +162,14 @@ async def test_objects_of_custom_kinds_are_counted_by_their_definitions_name(api
     assert used(api) == {"count/crontabs.stable.example.com": "2"}
     refused = await api.call("POST", crontabs.CRONTABS, crontabs.crontab("c"))
     assert refused.status == 403 and "used: count/crontabs.stable.example.com=2" in refused.value["message"]
+
+
+async def test_a_quota_can_forbid_affinity_to_pods_of_other_namespaces(api: Api) -> None:
+    body = quota(pods="0")
+    body["spec"]["scopes"] = ["CrossNamespacePodAffinity"]
+    await api.made("POST", QUOTAS, body)
+    control(api, resource_quotas)
+    for term, code in (({}, 201), ({"namespaces": ["other"]}, 403), ({"namespaceSelector": {}}, 403)):
+        terms = [{"topologyKey": "zone", "labelSelector": {}, **term}]
+        affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+        assert (await api.call("POST", f"{PODS}?dryRun=All", pod(affinity=affinity))).status == code

@@ -1,0 +1,59 @@
+"""List where our API knowingly answers otherwise than Kubernetes' own server: THE table to shorten.
+
+Each key is a reason, its value a pattern that finds the lines of ``yardstick.unknown_differences`` that it explains.
+"""
+
+from __future__ import annotations
+
+import re
+
+KNOWN = {
+    # -- refused here ----------------------------------------------------------------------------------------------
+    "what is not carried out is refused or named": r"not supported by orchestr8|has no effect on orchestr8",
+    "an address with leading zeros is octal to some programs": r"\b010\.1\.2\.3",
+    "a date so far ahead does not exist": r"refused: .*Seconds: .* must be less than or equal to 2147483647",
+    "Kubernetes' node would refuse the pod, ours relies on the API": r"refused: .*(unsafe sysctl|localhostProfile: Req)",
+    "it would become another line or option of resolv.conf": r"refused: .*dnsConfig.options.* without spaces",
+    "the cluster's operator allows ranges of external addresses": r"refused: .*spec.network.externalIPRanges",
+    "it could never work": (
+        r"^(LimitRange: refused: .* greater than or equal to 0"
+        r"|EndpointSlice: refused: ports\[0\].port"
+        r"|HorizontalPodAutoscaler: refused: .*resource.name: Unsupported"
+        r"|PersistentVolume: refused: spec.local.path: .* absolute"
+        r"|StatefulSet: refused: .*metadata.name: Duplicate"
+        r"|CustomResourceDefinition: refused: .*x-kubernetes-int-or-string"
+        r"|Node: .*10\.1\.2\.3/8"
+        r"|Pod: refused: .*emptyDir.medium: Unsupported"
+        r"|Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always')"
+    ),
+    # -- stored otherwise ------------------------------------------------------------------------------------------
+    "the cluster's own eviction seconds": r"tolerationSeconds is 300 in Kubernetes, 3 here",
+    "Kubernetes' 7 s more are a sign to itself": r"expirationSeconds is 3607 in Kubernetes, 3600 here",
+    "a controller or the node writes it a moment later": (
+        r"^(Node: (spec.taints|status.(daemonEndpoints|nodeInfo|allocatable)) is"
+        r"|Pod: status.conditions is .*SchedulingGated"
+        r"|PersistentVolume: status.lastPhaseTransitionTime)"
+    ),
+    "only clients of a removed version read it": r"deprecated.daemonset.template.generation",
+    "we count its changes too": r"^HorizontalPodAutoscaler: metadata.generation",
+    "we write down what Kubernetes only acts on": (
+        r"(scaleDown.stabilizationWindowSeconds|updateStrategy.rollingUpdate) is None in Kubernetes"
+    ),
+    "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
+    "an empty value counts as none": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
+    "an owner that is named twice stays so": r"^ConfigMap: .*metadata.ownerReferences",
+    "only what a pod limits as a whole gets a request as a whole": (
+        r"^Pod: (spec.resources.requests.\w+ is .* None here|status.qosClass is 'BestEffort')"
+    ),
+    "we warn when an object is made or its spec changes, not at every request": (
+        r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata.annot)"
+    ),
+    "they are left out when empty": r"lastState is {} in|^Event: (reporting\w+|source) is (''|{}) in",
+    "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
+    "a missing mode means VIP": r"ipMode is 'VIP' in Kubernetes, None here",
+}
+_ANY = re.compile("|".join(f"(?:{pattern})" for pattern in KNOWN.values()))
+
+
+def is_known(difference: str) -> bool:
+    return _ANY.search(difference) is not None

@@ -1,0 +1,53 @@
+"""Test that odd objects which Kubernetes takes are taken here, with the same warnings, and stored alike.
+
+The suite tries every tenth of some 13,000; ``O8_ODD_STEP=1`` tries all.
+"""
+
+from __future__ import annotations
+
+import os
+from itertools import islice
+
+import pytest
+
+from orchestr8.api import kinds
+from tests.kubernetes.odd_objects import Schemas
+from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
+from tests.unit.api.valid_objects import GOOD
+
+STEP = int(os.environ.get("O8_ODD_STEP", "10"))
+KINDS = (
+    *("ClusterRole", "ClusterRoleBinding", "ConfigMap", "ControllerRevision", "CronJob", "CustomResourceDefinition"),
+    *("DaemonSet", "Deployment", "EndpointSlice", "Endpoints", "Event", "HorizontalPodAutoscaler", "Ingress"),
+    *("IngressClass", "Job", "Lease", "LimitRange", "MutatingWebhookConfiguration", "Namespace", "NetworkPolicy"),
+    *("Node", "PersistentVolume", "PersistentVolumeClaim", "Pod", "PodDisruptionBudget", "PodTemplate"),
+    *("PriorityClass", "ReplicaSet", "ReplicationController", "ResourceQuota", "Role", "RoleBinding", "RuntimeClass"),
+    *("Secret", "Service", "ServiceAccount", "StatefulSet", "StorageClass", "ValidatingAdmissionPolicy"),
+    *("ValidatingAdmissionPolicyBinding", "ValidatingWebhookConfiguration"),
+)
+# Fields that a create ignores, or that have the rules of ``containers``.
+ELSEWHERE = (".status", ".managedFields", ".ephemeralContainers", ".initContainers", ".template.spec")
+# Fields that the real server drops unread, because they are gone or behind a feature gate; we keep and check them.
+DROPPED = (
+    *(".stopSignal", "[0].restartPolicy", ".restartPolicyRules", ".hostnameOverride", ".fileKeyRef", ".tolerance"),
+    *(".volumes[0].image", ".podCertificate", ".clusterTrustBundle", ".configSource", ".deprecatedTopology"),
+    ".preferredHolder",
+)
+DROPPED_BY_KIND = {"Lease": (".strategy",), "StatefulSet": (".maxUnavailable",), "ServiceAccount": (".secrets",)}
+
+
+@pytest.mark.parametrize("name", KINDS)
+async def test_what_kubernetes_takes_is_taken_alike(both: Yardstick, name: str) -> None:
+    kind = kinds.by_name(name)
+    metadata = (".generation", ".resourceVersion") if name == "ConfigMap" else (".metadata",)
+    skip = (*ELSEWHERE, *DROPPED, *DROPPED_BY_KIND.get(name, ()), *metadata)
+    valid = {**GOOD[name], "metadata": {"name": GOOD[name]["metadata"]["name"]}}
+    variants = Schemas(both.kubernetes, kind.api_version).variants(name, valid, skip)
+    differences: dict[str, str] = {}
+    for change, obj in (("nothing", valid), *islice(variants, 0, None, STEP)):
+        theirs, ours = await both.ask("POST", f"{collection_path(kind)}?dryRun=All", obj)
+        assert ours.status < 500, (change, ours.value)
+        assert theirs.is_success or obj is not valid, theirs.value
+        if theirs.is_success:
+            differences = dict.fromkeys(unknown_differences(name, theirs, ours), change) | differences
+    assert not differences, "\n".join(f"{line} (changed: {change})" for line, change in differences.items())
