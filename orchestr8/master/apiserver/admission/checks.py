@@ -29,7 +29,9 @@ from orchestr8.errors import Forbidden
 from orchestr8.master import pod_admission, service_accounts, settings
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
+from orchestr8.master.apiserver.admission.device_claims import check_admin_access
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.master.apiserver.admission.trust import check_trust
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -249,6 +251,8 @@ CHECKS: tuple[Check, ...] = (
     _check_claim_growth,
     _warn_of_missing_token,
     _check_certificate_request,
+    check_trust,
+    check_admin_access,
     _check_host_addresses,
     _check_limit_ranges,
     _check_node_restriction,
