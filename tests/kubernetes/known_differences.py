@@ -12,7 +12,7 @@ KNOWN = {
     "what is not carried out is refused or named": r"not supported by orchestr8|has no effect on orchestr8",
     "an address with leading zeros is octal to some programs": r"\b010\.1\.2\.3",
     "a date so far ahead does not exist": r"refused: .*Seconds: .* must be less than or equal to 2147483647",
-    "Kubernetes' node would refuse the pod, ours relies on the API": r"refused: .*(unsafe sysctl|localhostProfile: Req)",
+    "in Kubernetes the node refuses it, here the API": r"refused: .*(unsafe sysctl|localhostProfile: Req)",
     "it would become another line or option of resolv.conf": r"refused: .*dnsConfig.options.* without spaces",
     "the cluster's operator allows ranges of external addresses": r"refused: .*spec.network.externalIPRanges",
     "it could never work": (
@@ -40,15 +40,15 @@ KNOWN = {
         r"(scaleDown.stabilizationWindowSeconds|updateStrategy.rollingUpdate) is None in Kubernetes"
     ),
     "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
-    "an empty value counts as none": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
+    "empty counts as absent": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
     "an owner that is named twice stays so": r"^ConfigMap: .*metadata.ownerReferences",
     "only what a pod limits as a whole gets a request as a whole": (
         r"^Pod: (spec.resources.requests.\w+ is .* None here|status.qosClass is 'BestEffort')"
     ),
     "we warn when an object is made or its spec changes, not at every request": (
-        r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata.annot)"
+        r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata)"
     ),
-    "they are left out when empty": r"lastState is {} in|^Event: (reporting\w+|source) is (''|{}) in",
+    "they are left out when empty": r"^Event: (reporting\w+|source) is (''|{}) in",
     "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
     "a missing mode means VIP": r"ipMode is 'VIP' in Kubernetes, None here",
 }

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from orchestr8.client import access
 from orchestr8.api.kind import Kind
+from orchestr8.client import access
 from tests.kubernetes.known_differences import is_known
 from tests.kubernetes.server import Server
 from tests.unit.master.apiserver.local_api import Api

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always
+from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, empty
 from orchestr8.api.pods.container import ResourceRequirements
 from orchestr8.api.status import FINISHED_PHASES
 
@@ -70,7 +70,7 @@ class ContainerStatus(ApiStruct, frozen=True, kw_only=True):
     container_id: Annotated[str | None, about("Identity at the runtime, such as podman://<id>.")] = None
     image: Annotated[str, about("Image that runs.")] = always("")
     image_id: Annotated[str, about("Digest of the image that runs.")] = always("")
-    last_state: Annotated[ContainerState | None, about("How it ended last time.")] = None
+    last_state: Annotated[ContainerState, about("How it ended last time.")] = empty(ContainerState)
     ready: Annotated[bool, about("Whether it passes its readiness check.")] = always(False)
     resources: Annotated[ResourceRequirements | None, about("Requests and limits, such as cpu and memory.")] = None
     restart_count: Annotated[Int32, about("How often it was started again.")] = always(0)

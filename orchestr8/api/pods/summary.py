@@ -54,9 +54,7 @@ def pod_restarts(pod: Pod) -> tuple[int, dt.datetime | None]:
     ends = [
         status.last_state.terminated.finished_at
         for status in statuses
-        if status.last_state is not None
-        and status.last_state.terminated is not None
-        and status.last_state.terminated.finished_at is not None
+        if status.last_state.terminated is not None and status.last_state.terminated.finished_at is not None
     ]
     return sum(status.restart_count for status in statuses), max(ends, default=None)
 
