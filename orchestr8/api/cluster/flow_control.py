@@ -10,7 +10,7 @@ from typing import Annotated
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
 from orchestr8.api.meta import Object, ObjectMeta
 
-EXEMPT, CATCH_ALL = "exempt", "catch-all"
+EXEMPT = "exempt"
 
 
 class UserSubject(ApiStruct, frozen=True, kw_only=True):

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from orchestr8 import limits
 from orchestr8.api.access.certificates import CertificateSigningRequest
+from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.events import Event
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
@@ -19,6 +20,7 @@ from orchestr8.store.view import Change, View
 
 FINISHED_PODS_KEPT = 1_000
 DECIDED_REQUEST_KEPT, PENDING_REQUEST_KEPT = timedelta(hours=1), timedelta(hours=24)
+POD_REQUEST_KEPT = timedelta(minutes=30)
 _REMOVED_AT_ONCE = 500
 _LOOK_SECONDS = 60  # events are old or not; nobody needs to know to the second
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -108,6 +110,28 @@ class CertificateRequests:
     def all_keys(view: View) -> Iterator[Key]:
         for stored in view.stored_list(CertificateSigningRequest.__name__):
             yield stored.key
+
+
+class PodCertificateRequests:
+    """Deletes the requests for pods' certificates after half an hour. A node that still waits asks again."""
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment) -> Plan:
+        """Plan one request."""
+        request = view.get(PodCertificateRequest, key.namespace, key.name)
+        if request is None:
+            return NOTHING
+        ends = (request.metadata.creation_timestamp or now.wall) + POD_REQUEST_KEPT
+        return Plan((Remove(request),)) if ends <= now.wall else Plan((), wake_at=ends)
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.before is None:
+            yield change.key
+
+    @staticmethod
+    def all_keys(view: View) -> Iterator[Key]:
+        return (stored.key for stored in view.stored_list(PodCertificateRequest.__name__))
 
 
 def _last_seen(event: Event) -> datetime:

@@ -1,7 +1,8 @@
 """Decide what one node may see, and which messages bring it up to date.
 
 A node sees its own Pods, the ConfigMaps, Secrets, claims and volumes that those refer to, the volumes whose folders it
-is to remove, every Service and EndpointSlice, the ClusterSettings, and every Node, trimmed to what routing needs.
+is to remove, every Service, EndpointSlice and ClusterTrustBundle, the ClusterSettings, and every Node, trimmed to what
+routing needs.
 
 ``NodeAssignments`` remembers what the worker was sent of its own objects, so that any set of keys that may have changed
 can be turned into messages. A key is sent once however often it changed: a slow worker skips versions but never falls
@@ -17,6 +18,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import codec
+from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.cluster.settings import ClusterSettings
@@ -33,10 +35,11 @@ from orchestr8.master.nodes.reports import must_remove_folder
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
-PUBLIC_KINDS = ("ClusterSettings", "LoadedImage", "Service", "EndpointSlice", "Node")
+PUBLIC_KINDS = ("ClusterSettings", "ClusterTrustBundle", "LoadedImage", "Service", "EndpointSlice", "Node")
 # A pod's needs are told before the pod: the worker can start it as soon as it knows it.
 _TOLD_FIRST = (
     "ClusterSettings",
+    "ClusterTrustBundle",
     "LoadedImage",
     "Node",
     "Secret",
@@ -161,7 +164,9 @@ def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:
     """Return whether every node may see a change, and the nodes whose own pod it changes."""
     if change.key.kind == "Node" and change.before is not None and change.after is not None:
         before, after = change.before.obj.metadata, change.after.obj.metadata
-        relabelled = frozenset({change.key.name} if before.labels != after.labels else ())
+        devices_before, devices_after = (each.annotations.get(DEVICES_ANNOTATION) for each in (before, after))
+        is_same = before.labels == after.labels and devices_before == devices_after
+        relabelled = frozenset(() if is_same else {change.key.name})
         return public_node(change.before.json) != public_node(change.after.json), relabelled
     if change.key.kind in PUBLIC_KINDS:
         return True, frozenset()
@@ -212,14 +217,16 @@ def registry_secrets(config: ClusterSettings) -> frozenset[Key]:
 def public_node(json: bytes, own: bool = False) -> bytes:
     """Reduce a Node to what nodes may see of it: name, zone, addresses, pod ranges, public keys, readiness.
 
-    ``own``: with all labels, by which a node checks pods that name it themselves. The result is cached.
+    ``own``: with all labels, by which a node checks pods that name it themselves, and the names of its devices.
+    The result is cached.
     """
     node: Node = codec.decode("Node", json)
     labels = {name: value for name, value in node.metadata.labels.items() if own or name == ZONE_LABEL}
+    noted = {name: value for name, value in node.metadata.annotations.items() if own and name == DEVICES_ANNOTATION}
     ready = tuple(NodeCondition(type=c.type, status=c.status) for c in node.status.conditions if c.type == "Ready")
     return codec.encode(
         Node(
-            metadata=ObjectMeta(name=node.metadata.name, uid=node.metadata.uid, labels=labels),
+            metadata=ObjectMeta(name=node.metadata.name, uid=node.metadata.uid, labels=labels, annotations=noted),
             spec=NodeSpec(pod_cidr=node.spec.pod_cidr, pod_cidrs=node.spec.pod_cidrs),
             status=NodeStatus(addresses=node.status.addresses, conditions=ready, overlay=_keys(node.status.overlay)),
         )

@@ -1,8 +1,8 @@
 """Merge what a node reports about itself into its Node object. Pure.
 
-The node owns its status, its well-known labels and the path of its volumes. Users own every other label, the taints and
-``unschedulable``, and the controllers own the pod range. Conditions are merged by type, so that one that the node does
-not send stays.
+The node owns its status, its well-known labels and the path of its volumes. Users own every other label, the taints,
+``unschedulable`` and the extended resources that they have added; the controllers own the pod range. Conditions are
+merged by type, so that one that the node does not send stays.
 
 Source: Kubernetes, "Nodes", and the NodeRestriction admission plugin for the labels a node may give itself.
 """
@@ -14,8 +14,9 @@ import datetime as dt
 import msgspec
 
 from orchestr8.api import quantity
+from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION, advertised, device_resources
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.status import transition_time
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import (
@@ -31,6 +32,7 @@ from orchestr8.errors import Cause, Invalid
 
 _OWN_LABELS = (HOSTNAME_LABEL, OS_LABEL, ARCHITECTURE_LABEL)
 _PATH_CHARS_MAX = 1_024
+_DEVICE_RESOURCES_MAX = 256
 # Labels by which users keep pods off a node must not be given by the node.
 _RESERVED_DOMAINS = ("kubernetes.io", "k8s.io", "orchestr8.io")
 _ALLOWED_RESERVED = frozenset(
@@ -59,15 +61,14 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
             name=name, uid=uid, creation_timestamp=created, labels={**labels, **own}, annotations=annotations
         )
         spec = NodeSpec(taints=sent.spec.taints, provider_id=sent.spec.provider_id)
-        status = merged_status(NodeStatus(), sent.status, now)
-        return Node(metadata=metadata, spec=spec, status=status)
+        return _with_report(Node(metadata=metadata, spec=spec), sent.status, now)
     metadata_before = existing.metadata
     metadata = msgspec.structs.replace(
         metadata_before,
         labels={**metadata_before.labels, **own},
         annotations={**metadata_before.annotations, **annotations},
     )
-    return msgspec.structs.replace(existing, metadata=metadata, status=merged_status(existing.status, sent.status, now))
+    return _with_report(msgspec.structs.replace(existing, metadata=metadata), sent.status, now)
 
 
 def merged_report(existing: Node, status: NodeStatus, now: dt.datetime) -> Node:
@@ -76,7 +77,21 @@ def merged_report(existing: Node, status: NodeStatus, now: dt.datetime) -> Node:
     Raises Invalid when amounts are no quantities.
     """
     _check_amounts(status)
-    return msgspec.structs.replace(existing, status=merged_status(existing.status, status, now))
+    return _with_report(existing, status, now)
+
+
+def _with_report(node: Node, status: NodeStatus, now: dt.datetime) -> Node:
+    """Return the Node with the reported status, and with the extended resources that others have given it."""
+    devices = device_resources(node).union(filter(quantity.is_extended, status.capacity))
+    if devices:
+        listed = ",".join(sorted(devices)[:_DEVICE_RESOURCES_MAX])
+        node = with_metadata(node, annotations={**node.metadata.annotations, DEVICES_ANNOTATION: listed})
+    status = msgspec.structs.replace(
+        status,
+        capacity=advertised(node, node.status.capacity) | status.capacity,
+        allocatable=advertised(node, node.status.allocatable) | status.allocatable,
+    )
+    return msgspec.structs.replace(node, status=merged_status(node.status, status, now))
 
 
 def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeStatus:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import datetime as dt
 
+import msgspec
+
+from orchestr8.api.cluster.extended_resources import device_resources
 from orchestr8.api.cluster.network_settings import NodeOverlay, WireGuardKey
 from orchestr8.api.cluster.node import Node, NodeStatus, NodeSystemInfo
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.nodes.registration import merged_registration, merged_status
+from orchestr8.master.nodes.registration import merged_registration, merged_report, merged_status
 
 NOW = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 KEYS = NodeOverlay(wireguard=True, keys=(WireGuardKey(generation=1, public_key="k", port=51820),))
@@ -28,3 +31,15 @@ def test_a_node_has_the_old_names_of_its_labels_too_by_which_charts_select() -> 
     labels = merged_registration(None, sent, NOW, "uid").metadata.labels
     assert labels["beta.kubernetes.io/os"] == labels["kubernetes.io/os"] == "linux"
     assert labels["beta.kubernetes.io/arch"] == labels["kubernetes.io/arch"] == "amd64"
+
+
+def test_what_others_advertise_outlives_a_report_and_a_device_that_is_gone_does_not() -> None:
+    own = {"cpu": "2", "example.com/gpu": "1"}
+    node = merged_registration(None, Node(metadata=ObjectMeta(name="w1"), status=NodeStatus(capacity=own)), NOW, "uid")
+    both = own | {"example.com/dongle": "4"}
+    node = msgspec.structs.replace(node, status=NodeStatus(capacity=both, allocatable=both))
+    for _ in range(2):
+        node = merged_report(node, NodeStatus(capacity={"cpu": "2"}, allocatable={"cpu": "1"}), NOW)
+        assert node.status.capacity == {"cpu": "2", "example.com/dongle": "4"}
+        assert node.status.allocatable == {"cpu": "1", "example.com/dongle": "4"}
+        assert device_resources(node) == {"example.com/gpu"}

@@ -1,0 +1,89 @@
+"""Test the objects that show the addresses of Services and the levels of requests, and requests that expire."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.api.access.pod_certificates import PodCertificateRequest
+from orchestr8.api.cluster.flow_control import FlowSchema, PriorityLevelConfiguration
+from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.network.ip_addresses import IPAddress, ServiceCIDR
+from orchestr8.api.network.service import Service, ServiceSpec
+from orchestr8.api.status import condition_status
+from orchestr8.api.validation import validate_create
+from orchestr8.master.controllers import expiry, flow_control, ip_addresses
+from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.store.state import State
+from tests.unit.api.valid_objects import good
+from tests.unit.master.controllers.cluster import World, key
+
+RANGES = ServiceRanges.parse("10.96.0.0/16", "30000-32767")
+
+
+def follow(world: World, controller: Any, since: int, *arguments: Any) -> None:
+    """Run a controller for the keys that the changes since a revision wake, until nothing changes."""
+    while changes := list(world.state.since(since)):
+        since = world.state.revision
+        for woken in [each for change in changes for each in controller.affected(change, world.view)]:
+            world.step(controller.decide, woken, *arguments)
+
+
+def service(name: str, *addresses: str) -> Service:
+    spec = ServiceSpec(cluster_ip=addresses[0], cluster_ips=addresses)
+    return Service(metadata=ObjectMeta(name=name, namespace="default"), spec=spec)
+
+
+def parents(world: World) -> dict[str, str]:
+    return {each.metadata.name: each.spec.parent_ref.name for each in world.list(IPAddress)}
+
+
+def test_addresses_come_and_go_with_their_services() -> None:
+    world = World()
+    web = world.put(service("web", "10.96.0.9", "fd00:96::9"))
+    world.put(service("headless", "None"))
+    world.put(good("IPAddress"))
+    follow(world, ip_addresses, 0, RANGES)
+    assert parents(world) == {"10.96.0.9": "web", "fd00:96::9": "web", "192.0.2.1": "a"}
+    assert [each.spec.cidrs for each in world.list(ServiceCIDR)] == [("10.96.0.0/16",)]
+    assert not any(map(validate_create, (*world.list(IPAddress), *world.list(ServiceCIDR))))
+
+    since = world.state.revision
+    world.remove(web)
+    world.put(service("next", "10.96.0.9"))
+    follow(world, ip_addresses, since, RANGES)
+    assert parents(world) == {"10.96.0.9": "next", "192.0.2.1": "a"}
+
+
+@pytest.mark.parametrize(("controller", "arguments"), [(ip_addresses, (RANGES,)), (flow_control, ())])
+def test_nothing_is_written_while_an_upgrade_can_be_taken_back(controller: Any, arguments: tuple[Any, ...]) -> None:
+    world = World()
+    world.state = State(0)
+    world.put(service("web", "10.96.0.9"))
+    plans = [controller.decide(world.view, each, world.now, *arguments) for each in controller.all_keys(world.view)]
+    assert not any(plan.writes for plan in plans) and any(plan.wake_at for plan in plans)
+
+
+def test_a_schema_says_whether_its_level_exists() -> None:
+    world = World()
+    world.put(good("FlowSchema"))
+    follow(world, flow_control, 0)
+    assert condition_status(world.get(FlowSchema, "a", ""), "Dangling") == "True"
+    assert world.get(PriorityLevelConfiguration, "workload-low", "").spec.limited.nominal_concurrency_shares == 100
+    assert not any(map(validate_create, world.list(PriorityLevelConfiguration)))
+
+    since = world.state.revision
+    world.put(good("PriorityLevelConfiguration"))
+    follow(world, flow_control, since)
+    assert condition_status(world.get(FlowSchema, "a", ""), "Dangling") == "False"
+
+
+def test_the_request_for_a_pods_certificate_is_kept_for_half_an_hour() -> None:
+    world = World()
+    request = world.put(with_metadata(good("PodCertificateRequest"), name="old"))
+    world.seconds += 1_799
+    assert world.step(expiry.PodCertificateRequests.decide, key(request)).wake_at is not None
+    world.seconds += 1
+    world.step(expiry.PodCertificateRequests.decide, key(request))
+    assert world.list(PodCertificateRequest) == []
