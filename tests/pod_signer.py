@@ -10,14 +10,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from orchestr8.pki import ca
+from orchestr8.pki.pod_certificates import new_key_and_stub
 
 PATH_ANNOTATION = "spiffe/path-overriding"
 
 
 def stub_request() -> str:
     """Return the spec.stubPKCS10Request for a new key."""
-    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(ca.new_key(), hashes.SHA256())
-    return base64.b64encode(request.public_bytes(serialization.Encoding.DER)).decode()
+    return base64.b64encode(new_key_and_stub("ECDSAP256")[1]).decode()
 
 
 def issue(authority: ca.Authority, request: dict[str, Any], now: dt.datetime) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import datetime as dt
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 
@@ -48,6 +49,21 @@ def requested_key(stub: bytes) -> CertificatePublicKeyTypes:
     if not is_signed or not is_allowed:
         raise BadRequest(f"must be signed by its own key, which is one of {', '.join((*_RSA_BITS, *_CURVES))}, ED25519")
     return key
+
+
+def new_key_and_stub(key_type: str) -> tuple[bytes, bytes]:
+    """Return a new private key in PEM, and the empty request in DER that shows its public key to a signer."""
+    key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+    if key_type in _RSA_BITS:
+        key = rsa.generate_private_key(65_537, _RSA_BITS[key_type])
+    else:
+        key = (
+            ec.generate_private_key(_CURVES[key_type]) if key_type in _CURVES else ed25519.Ed25519PrivateKey.generate()
+        )
+    digest = None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
+    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, digest)
+    pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return pem, request.public_bytes(serialization.Encoding.DER)
 
 
 def issued_period(chain: str, stub: bytes) -> tuple[dt.datetime, dt.datetime]:

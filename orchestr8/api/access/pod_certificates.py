@@ -1,6 +1,6 @@
 """Define PodCertificateRequest: a node's request that a signer issues a certificate for one of its pods.
 
-Keys and certificates are read in master/apiserver/admission/certificates.py.
+Keys and certificates are read in master/apiserver/admission/trust.py.
 Source: the Kubernetes API reference, certificates.k8s.io/v1.
 """
 
@@ -25,7 +25,8 @@ from orchestr8.api.meta import Condition, Object, ObjectMeta
 from orchestr8.api.metadata_rules import check_annotations
 from orchestr8.api.status import find_condition
 
-ISSUED, DENIED, FAILED = ANSWERS = ("Issued", "Denied", "Failed")
+PENDING, ISSUED = "Pending", "Issued"
+ANSWERS = (ISSUED, "Denied", "Failed")
 LIFE_SECONDS = 86_400  # the default, and the most for signers of kubernetes.io
 LIFE_SECONDS_MIN, LIFE_SECONDS_MAX = 3_600, 91 * 86_400
 _REFRESH_MARGIN = dt.timedelta(minutes=10)
@@ -142,7 +143,7 @@ def check_request_update(errors: FieldErrors, old: PodCertificateRequest, new: P
 
 def _request_row(request: PodCertificateRequest, now: dt.datetime) -> list[Cell]:
     spec, answer = request.spec, find_condition(request, *ANSWERS)
-    state = answer.type if answer is not None else "Pending"
+    state = answer.type if answer is not None else PENDING
     return [request.metadata.name, spec.pod_name, spec.service_account_name, spec.node_name, spec.signer_name, state]
 
 

@@ -1,6 +1,6 @@
 """Define ClusterTrustBundle: certificates of authorities that pods can mount.
 
-The certificates themselves are read in master/apiserver/admission/certificates.py.
+The certificates themselves are read in master/apiserver/admission/trust.py.
 Source: the Kubernetes API reference, certificates.k8s.io/v1.
 """
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from orchestr8.api import quantity, syntax
+from orchestr8.api.access.trust_projections import check_bundle_projection, check_certificate_projection
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.pods.container_rules import check_field_path, check_inner_path
 from orchestr8.api.pods.pod import (
@@ -158,6 +159,13 @@ def _check_projected(errors: FieldErrors, source: ProjectedVolumeSource, path: s
             _check_downward(errors, one.downward_api.items, f"{item_path}.downwardAPI", taken)
         if one.service_account_token is not None:
             _check_token(errors, one.service_account_token, f"{item_path}.serviceAccountToken", taken)
+        if (bundle := one.cluster_trust_bundle) is not None:
+            check_bundle_projection(errors, bundle, f"{item_path}.clusterTrustBundle")
+            _check_file(errors, bundle.path, None, f"{item_path}.clusterTrustBundle", taken)
+        if (certificate := one.pod_certificate) is not None:
+            check_certificate_projection(errors, certificate, f"{item_path}.podCertificate")
+            for field, file in certificate.paths.items():
+                _check_file_path(errors, file, f"{item_path}.podCertificate.{field}", taken)
 
 
 def _check_token(errors: FieldErrors, source: ServiceAccountTokenProjection, path: str, taken: set[str]) -> None:
@@ -200,16 +208,20 @@ def _check_items(
 
 
 def _check_file(errors: FieldErrors, file: str, mode: int | None, path: str, taken: set[str]) -> None:
-    if not file:
-        errors.required(f"{path}.path")
-    else:
-        check_inner_path(errors, file, f"{path}.path")
-        if file.startswith(".."):
-            errors.invalid(f"{path}.path", file, "must not start with '..'")
-        elif file in taken:
-            errors.invalid(f"{path}.path", file, "conflicting duplicate paths")
-    taken.add(file)
+    _check_file_path(errors, file, f"{path}.path", taken)
     _check_mode(errors, mode, f"{path}.mode")
+
+
+def _check_file_path(errors: FieldErrors, file: str, path: str, taken: set[str]) -> None:
+    if not file:
+        errors.required(path)
+    else:
+        check_inner_path(errors, file, path)
+        if file.startswith(".."):
+            errors.invalid(path, file, "must not start with '..'")
+        elif file in taken:
+            errors.invalid(path, file, "conflicting duplicate paths")
+    taken.add(file)
 
 
 def _check_mode(errors: FieldErrors, mode: int | None, path: str) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, about, always
+from orchestr8.api.meta import LabelSelector
 from orchestr8.api.pods.container import ObjectFieldSelector, ResourceFieldSelector
 from orchestr8.api.storage.claim import PersistentVolumeClaimTemplate
 
@@ -132,13 +133,54 @@ class ServiceAccountTokenProjection(ApiStruct, frozen=True, kw_only=True):
     user: Annotated[Int64 | None, about("Owner of the file.", zero_matters=True)] = None
 
 
+class ClusterTrustBundleProjection(ApiStruct, frozen=True, kw_only=True):
+    """A ClusterTrustBundleProjection adds a file with the certificates of one or several ClusterTrustBundles."""
+
+    label_selector: Annotated[
+        LabelSelector | None, about("Which of the signer's bundles; empty: all; unset: none.")
+    ] = None
+    name: Annotated[str | None, about("Name of one bundle.")] = None
+    optional: Annotated[
+        bool | None, about("Whether the file may be empty for want of a bundle.", zero_matters=True)
+    ] = None
+    path: Annotated[str, about("The file, relative to the volume.")] = always("")
+    signer_name: Annotated[str | None, about("The signer whose bundles are meant.")] = None
+    user: Annotated[Int64 | None, about("Owner of the file.", zero_matters=True)] = None
+
+
+class PodCertificateProjection(ApiStruct, frozen=True, kw_only=True):
+    """A PodCertificateProjection adds a private key and a signer's certificate for it, renewed before it expires."""
+
+    certificate_chain_path: Annotated[str | None, about("The file for the certificates alone.")] = None
+    credential_bundle_path: Annotated[str | None, about("The file for the key and the certificates together.")] = None
+    key_path: Annotated[str | None, about("The file for the key alone.")] = None
+    key_type: Annotated[str, about("RSA3072, RSA4096, ECDSAP256, ECDSAP384, ECDSAP521 or ED25519.")] = always("")
+    max_expiration_seconds: Annotated[
+        Int32 | None,
+        about("How long a certificate may be good: an hour to 91 days, a day unless set.", zero_matters=True),
+    ] = None
+    signer_name: Annotated[str, about("Who shall sign.")] = always("")
+    user: Annotated[Int64 | None, about("Owner of the files.", zero_matters=True)] = None
+    user_annotations: Annotated[dict[str, str], about("What the signer is told besides.")] = {}
+
+    @property
+    def paths(self) -> dict[str, str]:
+        """Return the files that are asked for, by the name of their field."""
+        named = {
+            "certificateChainPath": self.certificate_chain_path,
+            "credentialBundlePath": self.credential_bundle_path,
+            "keyPath": self.key_path,
+        }
+        return {field: path for field, path in named.items() if path}
+
+
 class VolumeProjection(ApiStruct, frozen=True, kw_only=True):
     """A VolumeProjection is one source of a projected volume."""
 
-    cluster_trust_bundle: Annotated[dict[str, Any] | None, about("Certificates to trust. Not made.")] = None
+    cluster_trust_bundle: Annotated[ClusterTrustBundleProjection | None, about("Certificates to trust.")] = None
     config_map: Annotated[ConfigMapProjection | None, about("Entries of a ConfigMap.")] = None
     downward_api: Annotated[DownwardAPIProjection | None, about("Fields of the pod.")] = None
-    pod_certificate: Annotated[dict[str, Any] | None, about("A certificate for the pod. Not made.")] = None
+    pod_certificate: Annotated[PodCertificateProjection | None, about("A key and a certificate for the pod.")] = None
     secret: Annotated[SecretProjection | None, about("Entries of a Secret.")] = None
     service_account_token: Annotated[
         ServiceAccountTokenProjection | None, about("A token of the pod's service account.")

@@ -1,4 +1,4 @@
-"""Generates the files of volumes from ConfigMaps, Secrets and the pod's own fields. Pure.
+"""Generates the files of volumes from ConfigMaps, Secrets, certificates and the pod's own fields. Pure.
 
 Later sources of a projected volume win over earlier ones at the same path. With fsGroup the files belong to that group
 and it may read them. Sources: Kubernetes, "Projected Volumes", "Downward API", "Configure a Security Context".
@@ -6,11 +6,14 @@ and it may read them. Sources: Kubernetes, "Projected Volumes", "Downward API", 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import PurePosixPath
 
 import msgspec
 
+from orchestr8.api import selectors
+from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.pods.pod import (
     ConfigMapProjection,
     ConfigMapVolumeSource,
@@ -23,24 +26,28 @@ from orchestr8.api.pods.pod import (
     Volume,
     VolumeProjection,
 )
+from orchestr8.api.pods.volumes import ClusterTrustBundleProjection
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup, pod_field, resource_field
 from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 DEFAULT_FILE_MODE = 0o644
 _OWNER_READS, _EVERYBODY_READS = 0o400, 0o444
+_OWNER_ALONE = 0o600
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 _GROUP_READS = 0o440  # as in Kubernetes: owner and group may read what fsGroup owns
 _MAPS = {"metadata.labels": "labels", "metadata.annotations": "annotations"}
 
 
 class FileContext(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what a pod's files are made from. ``allocatable`` is what pods may have of the node, for limits that are
-    not set. ``tokens`` are the pod's, by volume and path."""
+    not set. ``tokens`` are the files of the pod's tokens and certificates, by volume and path."""
 
     pod: Pod
     lookup: Lookup
     allocatable: Mapping[str, str] = {}
     tokens: Mapping[tuple[str, str], bytes] = {}
+    trust_bundles: Callable[[], Iterable[ClusterTrustBundle]] = tuple
 
 
 def generated_files(volume: Volume, context: FileContext) -> dict[str, VolumeFile]:
@@ -107,7 +114,40 @@ def _projected(
         if token is None:  # No master could be asked. The file appears when one is back.
             return {}
         return {path: _token(context.pod, token, user if token_source.user is None else token_source.user)}
-    raise VolumeFailed(f"volume {volume!r}: only configMap, secret, downwardAPI and tokens can be projected")
+    if (bundle := source.cluster_trust_bundle) is not None:
+        contents, owner = {bundle.path: _trusted(context, bundle)}, bundle.user
+    elif (certificate := source.pod_certificate) is not None:
+        contents, owner = {path: context.tokens[volume, path] for path in certificate.paths.values()}, certificate.user
+    else:
+        raise VolumeFailed(f"volume {volume!r} has a source that this node does not know")
+    owner = next((each for each in (owner, user, _only_user(context.pod)) if each is not None), None)
+    mode = _or(mode, DEFAULT_FILE_MODE) if owner is None and fs_group(context.pod) is None else _OWNER_ALONE
+    return {
+        checked_relative_path(path, f"certificates of volume {volume!r}"): VolumeFile(content, mode, owner or 0)
+        for path, content in contents.items()
+    }
+
+
+def pem_blocks(text: str) -> list[str]:
+    """Return the certificates in a text, each in the same form and without what stands between them."""
+    bodies = ("".join(body.split()) for body in _CERTIFICATE.findall(text))
+    lines = ("".join(f"{body[start : start + 64]}\n" for start in range(0, len(body), 64)) for body in bodies)
+    return [f"-----BEGIN CERTIFICATE-----\n{each}-----END CERTIFICATE-----\n" for each in lines]
+
+
+def _trusted(context: FileContext, source: ClusterTrustBundleProjection) -> bytes:
+    """Return the certificates of the bundles that are meant, each once. Raises ConfigMissing."""
+    if source.name is not None:
+        meant = [each for each in context.trust_bundles() if each.metadata.name == source.name]
+        missing = f"clustertrustbundle {source.name!r} not found"
+    else:
+        selector = selectors.from_object(source.label_selector)
+        of_signer = (each for each in context.trust_bundles() if each.spec.signer_name == source.signer_name)
+        meant = [each for each in of_signer if selector.matches(each.metadata.labels)]
+        missing = f"signerName {source.signer_name!r} and labelSelector match no clustertrustbundle"
+    if not meant and not source.optional:
+        raise ConfigMissing(missing)
+    return "".join(sorted({block for each in meant for block in pem_blocks(each.spec.trust_bundle)})).encode()
 
 
 def _token(pod: Pod, token: bytes, owner: int | None) -> VolumeFile:

@@ -7,6 +7,7 @@ Source: Kubernetes, "Volumes" (subPath, mountPropagation, recursiveReadOnly).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Protocol
 
 import msgspec
 
@@ -20,10 +21,16 @@ from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, VolumeFai
 from orchestr8.worker.agent.outbox import Outbox, VolumeReport
 from orchestr8.worker.agent.volumes import plan
 from orchestr8.worker.agent.volumes.content import checked_relative_path, fs_group, is_generated
-from orchestr8.worker.agent.volumes.tokens import ServiceAccountTokens
 from orchestr8.worker.runtime.base import Mount, Runtime, Sandbox
 
 PROPAGATION = {"None": "rprivate", "HostToContainer": "rslave", "Bidirectional": "rshared"}
+
+
+class Credentials(Protocol):
+    """Gets the files by which pods prove who they are."""
+
+    async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]: ...
+    def forget(self, pod_uid: str) -> None: ...
 
 
 class ResolvedMount(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,7 +116,7 @@ class PodVolumes:
         outbox: Outbox,
         assignments: Callable[[], Assignments],
         allocatable: Callable[[], Mapping[str, str]],
-        tokens: ServiceAccountTokens,
+        tokens: Credentials,
     ) -> None:
         self._host = host
         self._runtime = runtime

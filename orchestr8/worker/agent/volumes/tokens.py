@@ -52,7 +52,9 @@ class _Claims(msgspec.Struct, frozen=True):
     exp: int
 
 
-class _Task(Protocol):
+class ConfiguredTask(Protocol):
+    """Looks after a pod, and writes its files anew when it is told to."""
+
     def configuration_changed(self) -> None: ...
 
 
@@ -87,7 +89,7 @@ class ServiceAccountTokens:
         for key in [key for key in self._tokens if key[0] == pod_uid]:
             del self._tokens[key]
 
-    async def run(self, tasks: Mapping[str, _Task]) -> None:
+    async def run(self, tasks: Mapping[str, ConfiguredTask]) -> None:
         """Have the files of pods written anew when their tokens are due, for ever."""
         while True:
             now = self._clock.monotonic_seconds()

@@ -1,0 +1,113 @@
+"""Serve the RPC method ``node.pod_certificate``, by which nodes ask signers for the certificates of their pods.
+
+    node.pod_certificate   {namespace, name, uid, volume, source, stub}   -> {state, message, chain, refresh_seconds}
+
+A node names one projection of a pod that is bound to it, and its key. All else in the PodCertificateRequest comes from
+the stored pod, so a signer can believe it. The node repeats the call until the state is no longer Pending. A projection
+has one request at a time: that for a new key replaces the last.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.access.pod_certificates import (
+    ANSWERS,
+    PENDING,
+    PodCertificateRequest,
+    PodCertificateRequestSpec,
+    default_request,
+)
+from orchestr8.api.access.trust_projections import certificate_projections
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.config import ServiceAccount
+from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.status import find_condition
+from orchestr8.clock import Clock, to_seconds
+from orchestr8.errors import Forbidden, NotFound
+from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
+from orchestr8.master.nodes.sessions import node_name
+from orchestr8.master.protocols import NodeStore
+from orchestr8.names import NameGenerator
+from orchestr8.pki.pod_certificates import requested_key
+from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.store.command import Delete
+from orchestr8.store.view import View
+
+
+class PodCertificateParams(msgspec.Struct, frozen=True):
+    """Holds the params of ``node.pod_certificate``. ``source`` is an index into the sources of the ``volume``."""
+
+    namespace: str
+    name: str
+    uid: str
+    volume: str
+    source: int
+    stub: bytes
+
+
+class PodCertificateService:
+    """Writes the requests of nodes, and tells them the signers' answers."""
+
+    def __init__(self, store: NodeStore, clock: Clock, names: NameGenerator) -> None:
+        self._store = store
+        self._clock = clock
+        self._names = names
+        self.service = RpcService({"node.pod_certificate": self._certificate}, roles=(NODES,))
+
+    async def _certificate(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+        await self._store.read_barrier()
+        view, now = self._store.view(), self._clock.now()
+        wanted = wanted_request(view, node_name(peer), msgspec.convert(params, PodCertificateParams))
+        stored = view.get(PodCertificateRequest, wanted.metadata.namespace, wanted.metadata.name)
+        if stored is None or stored.spec != wanted.spec:
+            requested_key(wanted.spec.stub_pkcs10_request)
+            if stored is not None:
+                await self._write(TransactionStep((unchanged(stored),), (Delete(key_of(stored)),)))
+            stored = with_metadata(wanted, uid=self._names.uid(), creation_timestamp=to_seconds(now))
+            await self._write(TransactionStep((unchanged(stored),), (put(stored),)))
+        answer, status = find_condition(stored, *ANSWERS), stored.status
+        return {
+            "state": answer.type if answer is not None else PENDING,
+            "message": f"{answer.reason}: {answer.message}" if answer is not None else "",
+            "chain": status.certificate_chain or "",
+            "refresh_seconds": ((status.begin_refresh_at or now) - now).total_seconds(),
+        }
+
+    async def _write(self, step: TransactionStep) -> None:
+        await self._store.propose(transaction(self._names.uid(), [step]))
+
+
+def wanted_request(view: View, node: str, params: PodCertificateParams) -> PodCertificateRequest:
+    """Return the request for one projection. Raises Forbidden unless the pod is the node's own, and NotFound."""
+    pod, own_node = view.get(Pod, params.namespace, params.name), view.get(Node, "", node)
+    if pod is None or own_node is None or pod.metadata.uid != params.uid or pod.spec.node_name != node:
+        raise Forbidden(f"no pod {params.namespace}/{params.name} with uid {params.uid} is bound to node {node}")
+    projection = certificate_projections(pod).get((params.volume, params.source))
+    if projection is None:
+        raise Forbidden(f"source {params.source} of volume {params.volume!r} asks for no certificate")
+    account_name = pod.spec.service_account_name or "default"
+    account = view.get(ServiceAccount, params.namespace, account_name)
+    if account is None:
+        raise NotFound(f'serviceaccounts "{account_name}" not found')
+    digest = hashlib.sha256(f"{params.uid}/{params.volume}/{params.source}".encode()).hexdigest()
+    metadata = ObjectMeta(
+        name=f"req-{digest[:20]}", namespace=params.namespace, owner_references=(owner_reference(pod, False),)
+    )
+    spec = PodCertificateRequestSpec(
+        signer_name=projection.signer_name,
+        pod_name=params.name,
+        pod_uid=params.uid,
+        service_account_name=account_name,
+        service_account_uid=account.metadata.uid,
+        node_name=node,
+        node_uid=own_node.metadata.uid,
+        max_expiration_seconds=projection.max_expiration_seconds,
+        stub_pkcs10_request=params.stub,
+        unverified_user_annotations=projection.user_annotations,
+    )
+    return default_request(PodCertificateRequest(metadata=metadata, spec=spec))

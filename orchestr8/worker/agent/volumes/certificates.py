@@ -1,0 +1,143 @@
+"""Gets the certificates of pods from their signers, through a master, and the next ones when the signers say so.
+
+Each certificate has a new key, which never leaves the node and is kept nowhere but in the pod's volume, in memory.
+After a restart of the agent pods keep what is there until the next one is issued; after a boot they wait for it.
+Source: Kubernetes, "Projected Volumes" (podCertificate).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+import trio
+
+from orchestr8.api.access.pod_certificates import ISSUED, PENDING
+from orchestr8.api.access.trust_projections import certificate_projections
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volumes import PodCertificateProjection
+from orchestr8.clock import Clock
+from orchestr8.errors import Orchestr8Error, Unavailable
+from orchestr8.logs import get_logger
+from orchestr8.pki.pod_certificates import new_key_and_stub
+from orchestr8.rpc.connection import RpcConnection
+from orchestr8.wakeup import Wakeup
+from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.volumes.content import pem_blocks
+from orchestr8.worker.agent.volumes.plan import VolumePending
+from orchestr8.worker.agent.volumes.tokens import ConfiguredTask, ServiceAccountTokens
+
+_CALL_SECONDS = 5.0
+_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 0.2, 10.0  # between two questions for a signer's answer
+_REFUSED_SECONDS = 600.0  # until a signer that has refused is asked again
+_NOT_ISSUED = "is not issued yet"
+
+
+@dataclass(slots=True)
+class _Certificate:
+    """Holds the state of one projection. ``files`` are by path, and empty while there is no certificate.
+    ``next_key`` is the key and the request that wait for the signer. ``ask_at`` is in monotonic seconds."""
+
+    pod: Pod
+    volume: str
+    source: int
+    projection: PodCertificateProjection
+    files: dict[str, bytes]
+    next_key: tuple[bytes, bytes] | None = None
+    ask_at: float = -math.inf
+    pause_seconds: float = _FIRST_PAUSE_SECONDS
+    state: str = _NOT_ISSUED
+
+
+class PodCredentials:
+    """Gets the certificates and the tokens of pods. ``connection()``: the one to the present master, if any."""
+
+    def __init__(self, host: Host, clock: Clock, connection: Callable[[], RpcConnection | None]) -> None:
+        self._host = host
+        self._clock = clock
+        self._connection = connection
+        self._tokens = ServiceAccountTokens(host, clock, connection)
+        self._certificates: dict[str, list[_Certificate]] = {}  # by pod uid
+        self._added = Wakeup()
+
+    async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]:
+        """Return the files of the pod's tokens and certificates, by volume and path. Raises VolumePending."""
+        uid = pod.metadata.uid
+        if uid not in self._certificates and (projections := certificate_projections(pod)):
+            self._certificates[uid] = [
+                _Certificate(pod, volume, source, projection, await self._saved_files(uid, volume, projection))
+                for (volume, source), projection in projections.items()
+            ]
+            self._added.set()
+        files = await self._tokens.for_pod(pod)
+        for each in self._certificates.get(uid, ()):
+            if not each.files:
+                signer = each.projection.signer_name
+                raise VolumePending(f"the certificate of volume {each.volume!r} from {signer} {each.state}")
+            files |= {(each.volume, path): content for path, content in each.files.items()}
+        return files
+
+    def forget(self, pod_uid: str) -> None:
+        self._certificates.pop(pod_uid, None)
+        self._tokens.forget(pod_uid)
+
+    async def run(self, tasks: Mapping[str, ConfiguredTask]) -> None:
+        """Ask for what is due and have the files of its pods written anew, for ever."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._tokens.run, tasks)
+            while True:
+                for each in self._all():
+                    is_answered = each.ask_at <= self._clock.monotonic_seconds() and await self._ask(each)
+                    if is_answered and (task := tasks.get(each.pod.metadata.uid)) is not None:
+                        task.configuration_changed()
+                next_at = min((each.ask_at for each in self._all()), default=math.inf)
+                with trio.move_on_after(max(0.0, next_at - self._clock.monotonic_seconds())):
+                    await self._added.wait()
+
+    def _all(self) -> list[_Certificate]:
+        return [each for of_pod in self._certificates.values() for each in of_pod]
+
+    async def _saved_files(self, pod_uid: str, volume: str, projection: PodCertificateProjection) -> dict[str, bytes]:
+        """Return the files that the agent wrote before it was restarted."""
+        files = {path: await self._host.read_volume_file(pod_uid, volume, path) for path in projection.paths.values()}
+        return files if all(files.values()) else {}
+
+    async def _ask(self, certificate: _Certificate) -> bool:
+        """Ask for the signer's answer once, and return whether there is one."""
+        projection, pod_name = certificate.projection, certificate.pod.metadata.name
+        if certificate.next_key is None:  # an RSA key takes seconds
+            certificate.next_key = await trio.to_thread.run_sync(new_key_and_stub, projection.key_type)
+        key, stub = certificate.next_key
+        try:
+            state, message, chain, refresh_seconds = await self._call(certificate, stub)
+        except Orchestr8Error as error:
+            state, certificate.state = PENDING, f"cannot be asked for: {error.message}"
+        else:
+            certificate.state = _NOT_ISSUED if state in (PENDING, ISSUED) else f"is refused ({state}): {message}"
+        now = self._clock.monotonic_seconds()
+        if state == PENDING:
+            certificate.ask_at = now + certificate.pause_seconds
+            certificate.pause_seconds = min(2 * certificate.pause_seconds, _LONGEST_PAUSE_SECONDS)
+            return False
+        certificate.next_key, certificate.pause_seconds = None, _FIRST_PAUSE_SECONDS
+        if state == ISSUED:
+            blocks = "".join(pem_blocks(chain)).encode()
+            contents = {"credentialBundlePath": key + blocks, "keyPath": key, "certificateChainPath": blocks}
+            certificate.files = {path: contents[field] for field, path in projection.paths.items()}
+            certificate.ask_at = now + max(refresh_seconds, _LONGEST_PAUSE_SECONDS)
+        else:
+            get_logger().warning("a signer has refused a pod's certificate", pod=pod_name, why=message)
+            certificate.ask_at = now + _REFUSED_SECONDS
+        return True
+
+    async def _call(self, certificate: _Certificate, stub: bytes) -> tuple[str, str, str, float]:
+        connection, meta = self._connection(), certificate.pod.metadata
+        if connection is None:
+            raise Unavailable("no master is connected")
+        pod = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid}
+        params = {**pod, "volume": certificate.volume, "source": certificate.source, "stub": stub}
+        with trio.move_on_after(_CALL_SECONDS):
+            answer = await connection.call("node.pod_certificate", params)
+            return answer["state"], answer["message"], answer["chain"], answer["refresh_seconds"]
+        raise Unavailable("the master did not answer in time")

@@ -1,0 +1,72 @@
+"""Test that a StorageVersionMigration stores objects in the current version, and says how it went."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+import trio
+
+from orchestr8.master import storage_migration
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.test_every_kind import MERGE, path_of
+from tests.unit.master.apiserver.versions.converter import converted, converting, old
+from tests.unit.master.apiserver.versions.crontabs import CRONTABS, DEFINITIONS, GROUP, define
+from tests.unit.master.apiserver.versions.webhook import webhook
+
+MIGRATIONS = path_of("StorageVersionMigration")
+
+
+@asynccontextmanager
+async def migrating(api: Api, group: str, resource: str) -> AsyncIterator[None]:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(storage_migration.run_migrations, api.store, api.deps)
+        spec = {"resource": {"group": group, "resource": resource}}
+        await api.made("POST", MIGRATIONS, {"metadata": {"name": "m"}, "spec": spec})
+        yield
+        nursery.cancel_scope.cancel()
+
+
+async def until_state(api: Api, state: str, words: str = "") -> None:
+    with trio.fail_after(30):
+        async with api.store.watch(api.store.revision) as changes:
+            while True:
+                conditions: Any = (await api.made("GET", f"{MIGRATIONS}/m"))["status"].get("conditions", ())
+                if [each["type"] for each in conditions if each["status"] == "True" and words in each["message"]] == [
+                    state
+                ]:
+                    return
+                await anext(changes)
+
+
+def stored(api: Api) -> list[tuple[str, Any]]:
+    objects: Any = [each.obj for each in api.store.view().stored_list(f"CronTab.{GROUP}")]
+    return [(each.api_version, each.content["spec"]) for each in objects]
+
+
+async def test_custom_objects_are_converted_as_soon_as_the_webhook_can(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(storage_migration, "_RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(storage_migration, "_PAGE_OBJECTS", 2)
+    api, crontabs = Api(), f"{DEFINITIONS}/crontabs.{GROUP}"
+    async with webhook(lambda question: {"result": {"status": "Failed", "message": "not today"}}) as hook:
+        await define(api, converting(hook.client(), storage="v1"))
+        for name in "abc":
+            await api.made("POST", CRONTABS, old(name))
+        changed = await api.made("PATCH", crontabs, converting(hook.client()), content_type=MERGE)
+        assert changed["status"]["storedVersions"] == ["v1", "v2"]
+        async with migrating(api, GROUP, "crontabs"):
+            await until_state(api, "Running", "not today")
+            assert stored(api) == [(f"{GROUP}/v1", {"hostPort": "web:80"})] * 3
+            hook.decide = converted
+            await until_state(api, "Succeeded")
+    assert stored(api) == [(f"{GROUP}/v2", {"host": "web", "port": "80"})] * 3
+    assert (await api.made("GET", crontabs))["status"]["storedVersions"] == ["v2"]
+
+
+@pytest.mark.parametrize(("resource", "state"), [("secrets", "Succeeded"), ("secretz", "Failed")])
+async def test_other_resources_need_nothing_or_do_not_exist(resource: str, state: str) -> None:
+    api = Api()
+    async with migrating(api, "", resource):
+        await until_state(api, state)
