@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from orchestr8 import limits
+from orchestr8.master.apiserver.fairness import flow_schemas
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -22,6 +23,9 @@ def classify(request: Request, target: ResourceTarget | None, view: View) -> Req
     user, groups = request.identity.user, request.identity.groups
     if NODES in groups or MASTERS in groups:
         return RequestFlow(PriorityLevel.SYSTEM, user)
+    schemas = view.derived(flow_schemas.KINDS, flow_schemas.schemas_in_order)
+    if schemas and (flow := flow_schemas.matching_flow(schemas, request, target)) is not None:
+        return flow
     if request.path.startswith(BACKUPS_PATH) or (target is not None and _is_bulk(request, target, view)):
         return RequestFlow(PriorityLevel.BULK, user)
     return RequestFlow(PriorityLevel.CONTROLLERS if SERVICE_ACCOUNTS in groups else PriorityLevel.USERS, user)

@@ -27,6 +27,7 @@ from orchestr8.errors import TooManyRequests
 K = TypeVar("K")
 _MIN_STEP_SECONDS = 20e-6  # the least that a step is charged, so that no step is free
 _FIRST_ESTIMATE_SECONDS = 1e-3  # the estimate for a step before any has been measured
+_QUEUES_KEPT = 256
 _AVERAGED_STEPS = 8  # the estimate follows the average of about so many steps
 
 
@@ -39,7 +40,7 @@ class PriorityLevel(StrEnum):
     BULK = "bulk"  # long lists, backups
 
 
-_WEIGHTS = {
+_WEIGHTS: dict[object, int] = {
     PriorityLevel.SYSTEM: 4,
     PriorityLevel.CONTROLLERS: 4,
     PriorityLevel.USERS: 4,
@@ -47,11 +48,23 @@ _WEIGHTS = {
 }  # their shares when every level wants more time than there is
 
 
-class RequestFlow(msgspec.Struct, frozen=True):
-    """Say in which queue a request waits: by priority level, then by user."""
+class ConfiguredLevel(msgspec.Struct, frozen=True):
+    """Describe the level of a PriorityLevelConfiguration. ``queue_length``: new requests of a flow that may wait."""
 
-    level: PriorityLevel
+    name: str
+    weight: float
+    queue_length: int
+
+
+_Level = PriorityLevel | ConfiguredLevel
+
+
+class RequestFlow(msgspec.Struct, frozen=True):
+    """Say in which queue a request waits: by priority level, then by the ``distinguisher`` or else the user."""
+
+    level: _Level
     user: str
+    distinguisher: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -86,6 +99,9 @@ class _Shares(Generic[K]):
         self._level = self._used_seconds[chosen]
         return chosen
 
+    def forget(self, key: K) -> None:
+        self._used_seconds.pop(key, None)
+
     def charge(self, key: K, amount: float) -> None:
         if key in self._used_seconds:
             self._used_seconds[key] += amount
@@ -113,8 +129,8 @@ class FairQueues:
 
     def __init__(self) -> None:
         self._under_way: dict[str, int] = {}
-        self._queues = {level: _Queue() for level in PriorityLevel}
-        self._shares: _Shares[PriorityLevel] = _Shares()
+        self._queues: dict[_Level, _Queue] = {level: _Queue() for level in PriorityLevel}
+        self._shares: _Shares[_Level] = _Shares()
         self._waiting = 0  # requests in all queues
         self._round = 0
         self._computed_seconds = 0.0  # in this round
@@ -152,10 +168,11 @@ class FairQueues:
 
     def enqueue(self, request: QueuedRequest, *, new: bool) -> None:
         """Queue a request. Raises TooManyRequests for a new one when too many of its user's wait."""
-        level, user = request.flow.level, request.flow.user
-        queue = self._queues[level]
-        if new and user in queue.users and len(queue.users[user].new) >= limits.HTTP_QUEUE_PER_USER:
-            raise _too_many(user, f"{limits.HTTP_QUEUE_PER_USER} requests waiting")
+        level, user = request.flow.level, request.flow.distinguisher or request.flow.user
+        queue = self._queues.get(level) or self._add_queue(level)
+        most = level.queue_length if isinstance(level, ConfiguredLevel) else limits.HTTP_QUEUE_PER_USER
+        if new and (len(queue.users[user].new) if user in queue.users else 0) >= most:
+            raise _too_many(request.flow.user, f"{most} requests waiting")
         if not queue.users:
             self._shares.enter(level)
         if user not in queue.users:
@@ -167,7 +184,8 @@ class FairQueues:
 
     def withdraw(self, request: QueuedRequest) -> None:
         """Remove a new request that waits no longer."""
-        self._queues[request.flow.level].users[request.flow.user].new.remove(request)
+        flow = request.flow
+        self._queues[flow.level].users[flow.distinguisher or flow.user].new.remove(request)
         self._waiting -= 1
         self._remove_if_empty(request.flow)
 
@@ -195,7 +213,7 @@ class FairQueues:
         seconds = max(seconds, _MIN_STEP_SECONDS)
         self._computed_seconds += seconds
         self.charge(request.flow, seconds - request.expected_seconds)
-        queue = self._queues[request.flow.level]
+        queue = self._queues[request.flow.level]  # charge has made sure of it
         queue.usual_seconds += (seconds - queue.usual_seconds) / _AVERAGED_STEPS
         if request.expected_seconds:
             self._dispatched -= 1
@@ -204,17 +222,26 @@ class FairQueues:
 
     def charge(self, flow: RequestFlow, seconds: float) -> None:
         """Charge a user and its priority level for time, wherever it was computed."""
-        self._queues[flow.level].shares.charge(flow.user, seconds)
-        self._shares.charge(flow.level, seconds / _WEIGHTS[flow.level])
+        level = flow.level
+        (self._queues.get(level) or self._add_queue(level)).shares.charge(flow.distinguisher or flow.user, seconds)
+        self._shares.charge(level, seconds / (level.weight if type(level) is ConfiguredLevel else _WEIGHTS[level]))
 
-    def _waiting_levels(self) -> list[PriorityLevel]:
+    def _add_queue(self, level: _Level) -> _Queue:
+        """Add the queue of a level. Every change of a configuration makes a new one, so empty ones go in time."""
+        if len(self._queues) >= _QUEUES_KEPT:
+            for empty in [each for each, queue in self._queues.items() if not queue.users]:
+                del self._queues[empty]
+                self._shares.forget(empty)
+        return self._queues.setdefault(level, _Queue())
+
+    def _waiting_levels(self) -> list[_Level]:
         return [level for level, queue in self._queues.items() if queue.users]
 
     def _remove_if_empty(self, flow: RequestFlow) -> None:
-        queue = self._queues[flow.level]
-        requests = queue.users[flow.user]
+        queue, user = self._queues[flow.level], flow.distinguisher or flow.user
+        requests = queue.users[user]
         if not requests.begun and not requests.new:
-            del queue.users[flow.user]
+            del queue.users[user]
         if not queue.users:
             queue.shares = _Shares()  # nobody is waiting whom the shares could concern
 

@@ -1,0 +1,107 @@
+"""Give a request the priority level of the first FlowSchema that matches it. Pure.
+
+Source: Kubernetes, "API Priority and Fairness".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.flow_control import (
+    FlowSchema,
+    PolicyRulesWithSubjects,
+    PriorityLevelConfiguration,
+    QueuingConfiguration,
+    Subject,
+)
+from orchestr8.master.apiserver.aggregation.requests import attributes
+from orchestr8.master.apiserver.fairness.queues import ConfiguredLevel, PriorityLevel, RequestFlow
+from orchestr8.master.apiserver.messages import Identity, Request
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.store.view import View
+
+KINDS = frozenset({"FlowSchema", "PriorityLevelConfiguration"})
+_SHARES_PER_WEIGHT = 5  # so that the built-in level of users weighs as much as Kubernetes' global-default
+_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+
+Schemas = Sequence[tuple[FlowSchema, PriorityLevel | ConfiguredLevel]]
+
+
+def schemas_in_order(view: View) -> Schemas:
+    """Return the schemas whose level exists, each with it, in the order in which they are tried."""
+    levels = {each.metadata.name: _level(each) for each in view.list(PriorityLevelConfiguration)}
+    ordered = sorted(view.list(FlowSchema), key=lambda each: (each.spec.matching_precedence or 0, each.metadata.name))
+    return [(each, levels[name]) for each in ordered if (name := each.spec.priority_level_configuration.name) in levels]
+
+
+def matching_flow(schemas: Schemas, request: Request, target: ResourceTarget | None) -> RequestFlow | None:
+    identity, asked = request.identity, _asked(request, target)
+    for schema, level in schemas:
+        if any(_matches(rules, identity, asked) for rules in schema.spec.rules):
+            method = schema.spec.distinguisher_method
+            part = "" if method is None else identity.user if method.type == "ByUser" else asked.namespace
+            return RequestFlow(level, identity.user, f"{schema.metadata.name}/{part}")
+    return None
+
+
+def _level(configuration: PriorityLevelConfiguration) -> PriorityLevel | ConfiguredLevel:
+    limited = configuration.spec.limited
+    if limited is None:
+        return PriorityLevel.SYSTEM
+    queuing = limited.limit_response.queuing or QueuingConfiguration()
+    return ConfiguredLevel(
+        name=configuration.metadata.name,
+        weight=(limited.nominal_concurrency_shares or 1) / _SHARES_PER_WEIGHT,
+        queue_length=(queuing.hand_size or 0) * (queuing.queue_length_limit or 0),
+    )
+
+
+def _asked(request: Request, target: ResourceTarget | None) -> Attributes:
+    if target is None:
+        is_of_group = request.path.startswith("/apis/")  # perhaps of an aggregated server
+        return attributes(request) if is_of_group else Attributes(request.method.lower(), path=request.path)
+    verb = _VERBS.get(request.method, "get")
+    if not target.name and verb == "get":
+        verb = "watch" if request.query.flag("watch") else "list"
+    elif not target.name and verb == "delete":
+        verb = "deletecollection"
+    namespace = target.name if target.kind.kind == "Namespace" else target.namespace
+    return Attributes(verb, target.kind.group, target.kind.plural, target.subresource, namespace)
+
+
+def _matches(rules: PolicyRulesWithSubjects, identity: Identity, asked: Attributes) -> bool:
+    if not any(_is_subject(subject, identity) for subject in rules.subjects):
+        return False
+    if not asked.resource:
+        return any(
+            _names(rule.verbs, asked.verb) and any(_covers(url, asked.path) for url in rule.non_resource_urls)
+            for rule in rules.non_resource_rules
+        )
+    return any(
+        _names(rule.verbs, asked.verb)
+        and _names(rule.api_groups, asked.group)
+        and _names(rule.resources, asked.full_resource)
+        and (_names(rule.namespaces, asked.namespace) if asked.namespace else rule.cluster_scope)
+        for rule in rules.resource_rules
+    )
+
+
+def _is_subject(subject: Subject, identity: Identity) -> bool:
+    if subject.user is not None:
+        return subject.user.name in ("*", identity.user)
+    if subject.group is not None:
+        return subject.group.name in ("*", *identity.groups)
+    account, (prefix, _, name) = subject.service_account, identity.user.rpartition(":")
+    return (
+        account is not None and prefix == f"system:serviceaccount:{account.namespace}" and account.name in ("*", name)
+    )
+
+
+def _names(listed: tuple[str, ...], value: str) -> bool:
+    return "*" in listed or value in listed
+
+
+def _covers(url: str, path: str) -> bool:
+    """Return whether the path is the rule's, or lies below it."""
+    return url in ("*", path) or path.startswith(f"{url.removesuffix('*').removesuffix('/')}/")
