@@ -82,8 +82,14 @@ class Client:
         return self._object(cls, await self.request("PATCH", path, changes, content_type=content_type))
 
     async def delete(self, cls: type[T], namespace: str, name: str, options: Mapping[str, Any] | None = None) -> None:
-        """Delete an object. ``options`` are fields of DeleteOptions, such as ``{"gracePeriodSeconds": 0}``."""
-        await self.request("DELETE", _path(cls, namespace, name), dict(options or {}))
+        """Delete an object. ``options`` are fields of DeleteOptions, such as ``{"gracePeriodSeconds": 0}``.
+
+        The pods of a Job or ReplicationController go with it, as with kubectl, unless the options say otherwise.
+        """
+        body = dict(options or {})
+        if cls.__name__ in ("Job", "ReplicationController") and "orphanDependents" not in body:
+            body.setdefault("propagationPolicy", "Background")
+        await self.request("DELETE", _path(cls, namespace, name), body)
 
     @asynccontextmanager
     async def watch(
