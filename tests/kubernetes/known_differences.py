@@ -50,6 +50,7 @@ KNOWN = {
     ),
     "they are left out when empty": r"^Event: (reporting\w+|source) is (''|{}) in",
     "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
+    "a certificate has no credential-id here": r"^CertificateSigningRequest: spec.extra",
     "a missing mode means VIP": r"ipMode is 'VIP' in Kubernetes, None here",
 }
 _ANY = re.compile("|".join(f"(?:{pattern})" for pattern in KNOWN.values()))

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from tests.kubernetes.yardstick import MERGE
 from tests.unit.api.valid_objects import GOOD
+from tests.unit.master.apiserver.test_certificates import APPROVED, asks
 
 
 class Change(NamedTuple):
@@ -235,5 +236,15 @@ MANIFESTS: dict[str, Manifest] = {
     ),
     "node-changes": good("Node", spec(unschedulable=True), status(conditions=[TRUE], capacity={"example.com/a": "1"})),
     "budget-changes": good("PodDisruptionBudget", spec(minAvailable=None, maxUnavailable=0), status(expectedPods=1)),
+    "other-conditions": good(
+        "CertificateSigningRequest",
+        Change({"metadata": annotated("a", "b"), "status": {"conditions": [TRUE]}}, "approval"),
+        Change({"status": {"conditions": [{**TRUE, "status": "False"}, APPROVED]}}, "approval"),
+        Change({"status": {"conditions": [APPROVED, {**APPROVED, "type": "Denied"}]}}, "approval"),
+        Change({"status": {"conditions": [APPROVED, TRUE, TRUE]}}, "approval"),
+        status(conditions=[APPROVED, {**TRUE, "type": "Signing", "lastUpdateTime": NOON, "lastTransitionTime": NOON}]),
+        Change({"status": {"conditions": [APPROVED]}}, "approval"),
+        spec=asks(signer="example.com/signer")["spec"],
+    ),
     "policy-changes": good("NetworkPolicy", spec(egress=[{}])),
 }

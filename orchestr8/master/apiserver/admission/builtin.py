@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import codec, validation
+from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.custom.object import CustomObject, with_status
 from orchestr8.api.defaults import apply_defaults, carry_over
@@ -36,7 +37,7 @@ from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Cause, Forbidden
 from orchestr8.master import pod_admission
-from orchestr8.master.apiserver.admission.certificates import with_requester
+from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_requester
 from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
 from orchestr8.master.apiserver.admission.escalation import check_no_escalation
@@ -121,6 +122,8 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
     if target.subresource == "status":
         if not isinstance(old, CustomObject):
             old = with_metadata(old, annotations=new.metadata.annotations)
+        if isinstance(old, CertificateSigningRequest):
+            new = _with_stored_decision(old, new)
         return with_status(old, new.status)
     if target.subresource == "finalize":
         return msgspec.structs.replace(old, spec=msgspec.structs.replace(old.spec, finalizers=new.spec.finalizers))
@@ -149,6 +152,13 @@ async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, c
     if old.metadata.generation is not None and _generation_content(target, new) != _generation_content(target, old):
         new = with_metadata(new, generation=old.metadata.generation + 1)
     return Admitted(new, warnings)
+
+
+def _with_stored_decision(old: CertificateSigningRequest, new: CertificateSigningRequest) -> CertificateSigningRequest:
+    """Return ``new`` with the decision as it is stored, where a signer repeats it in other words."""
+    decided = {each.type: each for each in old.status.conditions if each.type in DECISIONS}
+    conditions = tuple(decided.get(each.type, each) for each in new.status.conditions)
+    return msgspec.structs.replace(new, status=msgspec.structs.replace(new.status, conditions=conditions))
 
 
 def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> _Findings:

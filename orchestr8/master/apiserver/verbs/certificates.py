@@ -7,23 +7,25 @@ signer only gets its decision here; the signer writes the certificate into the s
 from __future__ import annotations
 
 import datetime as dt
-from typing import Any
+from typing import NoReturn
 
 import msgspec
 
-from orchestr8.api import codec
+from orchestr8.api import codec, validation
 from orchestr8.api import patch as patches
 from orchestr8.api.access.certificates import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
     CertificateSigningRequestStatus,
 )
-from orchestr8.api.meta import Object
-from orchestr8.api.status import find_condition
+from orchestr8.api.fields import fill
+from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.status import find_condition, transition_time
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Cause, Forbidden, Invalid
 from orchestr8.master.apiserver.admission.certificates import DECISIONS, check_signer
-from orchestr8.master.apiserver.admission.preconditions import check_preconditions
+from orchestr8.master.apiserver.admission.preconditions import check_preconditions, raise_invalid
+from orchestr8.master.apiserver.admission.size_limit import too_large
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import bodies
 from orchestr8.master.apiserver.messages import Request, Response
@@ -35,22 +37,30 @@ from orchestr8.pki import signers
 from orchestr8.pki.ca import Authority
 from orchestr8.store.view import View
 
+_FINAL = (*DECISIONS, "Failed")
+
 
 async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
-    """Handle PUT and PATCH of /approval; only the conditions count."""
+    """Handle PUT and PATCH of /approval; only the conditions and annotations count."""
     options = write_options(request.query)
     content_type = patch_type(request, target.kind) if request.method == "PATCH" else ""
     body = await bodies.read_json(request.body) if content_type else await bodies.read(request)
     now = to_seconds(deps.clock.now())
 
-    def change(old: Any, view: View) -> Object:
+    def change(old: CertificateSigningRequest, view: View) -> Object:
         value = body.value
         if content_type:
             value = patches.apply_patch(content_type, CertificateSigningRequest, codec.to_builtins(old), value)
         new = codec.from_builtins(target.kind.kind, bodies.as_object(value))
         check_preconditions(target, old, new)
         check_signer("approve", old, request.identity, view)
-        return with_decision(old, new.status.conditions, deps.authority, now)
+        decided = with_decision(old, new.status.conditions, deps.authority, now)
+        if decided is old and new.metadata.annotations == old.metadata.annotations:
+            return decided
+        decided = with_metadata(decided, annotations=new.metadata.annotations)
+        causes = (*validation.validate_update(old, decided), *too_large(decided, codec.size(decided)))
+        raise_invalid(target, target.name, causes)
+        return decided
 
     written = await writes.update(deps, target, change, dry_run=options.dry_run)
     return Response(body=written.json)
@@ -62,27 +72,39 @@ def with_decision(
     authority: Authority,
     now: dt.datetime,
 ) -> CertificateSigningRequest:
-    """Return the request with the decision, or ``old`` itself when nothing is new.
+    """Return the request with these conditions, or ``old`` itself when nothing is new.
 
-    Raises Invalid when it contradicts an earlier decision.
+    A decision or a failure stays as it is; other conditions are the approver's own. Raises Invalid.
     """
-    existing = {each.type for each in old.status.conditions}
-    added = tuple(
-        msgspec.structs.replace(each, last_update_time=now, last_transition_time=now, status=each.status or "True")
-        for each in conditions
-        if each.type not in existing
-    )
-    if not added:
+    final = {each.type: each for each in old.status.conditions if each.type in _FINAL}
+    if len({each.type for each in conditions}) < len(conditions) or not all(each.type for each in conditions):
+        _refuse("each condition needs a type of its own")
+    wanted = {each.type: final.get(each.type) or _completed(each, old, now) for each in conditions} | final
+    if wanted.keys() >= set(DECISIONS) or any(each.status != "True" for each in wanted.values() if each.type in _FINAL):
+        _refuse("a request is either Approved or Denied, once, with status True")
+    if any(each.status not in ("True", "False", "Unknown") for each in wanted.values()):
+        _refuse("a condition's status is True, False or Unknown")
+    if wanted == {each.type: each for each in old.status.conditions}:
         return old
-    decisions = (existing | {each.type for each in added}) & set(DECISIONS)
-    if len(decisions) > 1 or any(each.type not in DECISIONS or each.status != "True" for each in added):
-        message = "Invalid value: a request is either Approved or Denied, once, with status True"
-        raise Invalid(f"status.conditions: {message}", (Cause("status.conditions", message),))
-    status = msgspec.structs.replace(old.status, conditions=(*old.status.conditions, *added))
-    new = msgspec.structs.replace(old, status=status)
-    if find_condition(new, "Approved") is None or old.spec.signer_name not in signers.SIGNERS:
+    new = msgspec.structs.replace(old, status=msgspec.structs.replace(old.status, conditions=tuple(wanted.values())))
+    is_due = "Approved" in wanted.keys() - final.keys() and "Failed" not in wanted
+    if not is_due or old.spec.signer_name not in signers.SIGNERS:
         return new
     return msgspec.structs.replace(new, status=_signed(new, authority, now))
+
+
+def _completed(
+    condition: CertificateSigningRequestCondition, old: CertificateSigningRequest, now: dt.datetime
+) -> CertificateSigningRequestCondition:
+    condition = fill(condition, status="True", last_update_time=now)
+    return fill(
+        condition, last_transition_time=transition_time(find_condition(old, condition.type), condition.status, now)
+    )
+
+
+def _refuse(why: str) -> NoReturn:
+    message = f"Invalid value: {why}"
+    raise Invalid(f"status.conditions: {message}", (Cause("status.conditions", message),))
 
 
 def _signed(
