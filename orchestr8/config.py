@@ -78,7 +78,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     changes; ``joined_address`` is preferred while the host has it. Without ``podman_socket`` the worker starts Podman's
     service. ``wireguard_program`` makes WireGuard links on hosts whose kernel cannot (wireguard-go), slowly.
     ``reserved_...`` values that are unset come from the cluster's settings (spec.nodes.systemReserved), or else from
-    the size of the host.
+    the size of the host. With ``kubelet_port`` 0 the kubelet's API is reached only through the masters.
     """
 
     name: str = ""
@@ -92,6 +92,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     labels: dict[str, str] = {}
     taints: tuple[str, ...] = ()
     devices: dict[str, tuple[str, ...]] = {}
+    kubelet_port: int = 10250
     max_pods: int = limits.PODS_PER_NODE
     reserved_cpu_millis: int | None = None
     reserved_memory_bytes: int | None = None
@@ -202,6 +203,8 @@ def load_worker(
             _check_address(f"worker.{key}", text)
     if not 1 <= settings.worker.max_pods <= 1000:
         raise ConfigError(f"worker.max_pods is {settings.worker.max_pods}: give a number from 1 to 1000")
+    if not 0 <= settings.worker.kubelet_port <= 65535:
+        raise ConfigError(f"worker.kubelet_port is {settings.worker.kubelet_port}: give a port, or 0 for none")
     _check_log(settings.log)
     return settings
 

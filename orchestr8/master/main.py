@@ -42,6 +42,7 @@ from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, Host
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.master.controllers.registry import ControllerSettings
 from orchestr8.master.encryption import StateEncryption
+from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
 from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.host_probes import HostProber, Ping
@@ -204,6 +205,7 @@ async def serve_master(
             offered.include(context.encryption.service(me))
         offered.include(NodeTokenService(store, authority, context.clock, context.names).service)
         deps = _api_deps(settings, context, authority, store, masters, nodes, clocks, backups)
+        offered.include(kubelet_access_service(deps))
         async with trio.open_nursery() as nursery:
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)

@@ -3,6 +3,7 @@
     who        CN                    O                          used as
     master     system:master:NAME    system:masters-internal    server and client, with its addresses
     node       system:node:NAME      system:nodes               client only: it can never pose as a master
+    kubelet    system:node:NAME      system:nodes               server only, with what master/kubelet_access.py allows
     admin      kubernetes-admin      system:masters             client
     viewer     NAME                  orchestr8:viewers          client
     person     NAME                  GROUP, any number          client: rights come from roles that are bound to them
@@ -42,13 +43,14 @@ _NAME_CHARS = 64  # of a common name: RFC 5280, appendix A
 class CertificateSubject:
     """Describe whom a certificate is for.
 
-    With ``serves`` a server may use it for ``addresses`` (IP addresses and DNS names). ``organisation`` "" means none;
-    ``groups`` are further ones, of a person.
+    With ``serves`` a server may use it for ``addresses`` (IP addresses and DNS names), with ``connects`` a client.
+    ``organisation`` "" means none; ``groups`` are further ones, of a person.
     """
 
     name: str
     organisation: str
     serves: bool = False
+    connects: bool = True
     addresses: tuple[str, ...] = ()
     life: dt.timedelta = LEAF_LIFE
     groups: tuple[str, ...] = ()
@@ -62,6 +64,10 @@ def master(name: str, addresses: Iterable[str]) -> CertificateSubject:
 
 def node(name: str) -> CertificateSubject:
     return CertificateSubject(f"system:node:{name}", NODES)
+
+
+def kubelet_server(name: str, addresses: Iterable[str]) -> CertificateSubject:
+    return CertificateSubject(f"system:node:{name}", NODES, serves=True, connects=False, addresses=tuple(addresses))
 
 
 def admin() -> CertificateSubject:
@@ -81,7 +87,7 @@ def person(name: str, groups: Iterable[str] = ()) -> CertificateSubject:
 
 def issue(authority: Authority, public_key: PublicKey, subject: CertificateSubject, now: dt.datetime) -> bytes:
     """Return a certificate in PEM for ``public_key``, valid from an hour ago and never longer than its CA."""
-    usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
+    usages = [ExtendedKeyUsageOID.CLIENT_AUTH] if subject.connects else []
     if subject.serves:
         usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
     builder = (

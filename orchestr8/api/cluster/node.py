@@ -10,11 +10,13 @@ from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, MicroTime, Quantity, Time, about, always, change, empty
-from orchestr8.api.kind import STATUS, Kind
+from orchestr8.api.kind import STATUS, Kind, proxy
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.container_rules import check_quantities
 from orchestr8.api.pods.placement_rules import EFFECTS
 from orchestr8.api.status import find_condition, has_condition
+
+KUBELET_PORT = 10250
 
 
 class Taint(ApiStruct, frozen=True, kw_only=True):
@@ -258,7 +260,7 @@ KINDS: tuple[Kind, ...] = (
         cls=Node,
         short_names=("no",),
         namespaced=False,
-        subresources=(STATUS,),
+        subresources=(STATUS, proxy("NodeProxyOptions")),
         level=0,
         selectable_fields={"spec.unschedulable": lambda obj: "true" if obj.spec.unschedulable else "false"},
         defaults=default_node,

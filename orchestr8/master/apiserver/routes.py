@@ -20,7 +20,8 @@ from orchestr8.master.apiserver.statuses import StatusSubject
 from orchestr8.store.command import Key
 
 PROXY = "proxy"
-_PROXIED = re.compile(r"((?:/+[^/]+){7})(.*)", re.DOTALL)  # /api/v1/namespaces/NAMESPACE/pods/NAME/proxy
+# /api/v1/nodes/NAME/proxy, or /api/v1/namespaces/NAMESPACE/pods/NAME/proxy
+_PROXIED = re.compile(r"((?:/+[^/]+){2}(?:/+nodes|(?:/+[^/]+){3})(?:/+[^/]+){2})(.*)", re.DOTALL)
 NO_SUCH_RESOURCE = "the server could not find the requested resource"
 
 
@@ -82,7 +83,7 @@ def resource_target(path: str, find: FindKind = kinds.by_resource) -> ResourceTa
 
 
 def split_proxy_path(path: str) -> tuple[str, str]:
-    """Split the path of a ``proxy`` subresource into the part up to ``/proxy`` and the path to request from the pod."""
+    """Split the path of a ``proxy`` subresource into the part up to ``/proxy`` and the path that is passed on."""
     match = _PROXIED.fullmatch(path)
     assert match is not None  # the path was parsed before
     return match[1], match[2]

@@ -3,7 +3,7 @@
 Its parts know only those below them (pyproject.toml has the order):
 
     masters/       sessions with the masters: registration, heartbeats, assignments in, statuses out
-    node/          the node's own network, Services, network policies, capacity, status and shutdown
+    node/          the node's own network, Services, network policies, capacity, status, shutdown; the kubelet's API
     eviction/      what happens when the host runs short of something
     pods/          one task for each pod: sync.py decides, executor.py executes, status.py reports
     images/        images: pulled, loaded by hand, removed
@@ -45,6 +45,9 @@ from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.capacity import allocatable
 from orchestr8.worker.agent.node.fitness import HostFitness, peer_service
+from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
+from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
+from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
 from orchestr8.worker.agent.node.network import NodeNetwork
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
 from orchestr8.worker.agent.node.services import NodeServices
@@ -67,6 +70,7 @@ from orchestr8.worker.dns.base import DnsData, NodeDns
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 from orchestr8.worker.runtime.base import Runtime
 
+_LOG_DIR = Path("/var/log")
 _PATIENCE_SECONDS = 1.0  # how long to wait for a silent runtime at the start; masters wait 5 s for a node
 
 
@@ -158,6 +162,9 @@ async def run_on(
         node_ips=network.node_ips,
         allocatable=offered,
     )
+    usage = UsageReporter(host, runtime, outbox, clock)
+    kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, _LOG_DIR)
+    kubelet_server = KubeletServer(kubelet_paths, connection, clock)
     await image_keeper.load_records()
     await pressure.look()  # before the first pod is admitted
     await status.refresh(_PATIENCE_SECONDS)
@@ -196,11 +203,16 @@ async def run_on(
             network.use(service_cidr=str(answer.get("service_cidr") or ""))
             status.resend()
 
+        def session_began() -> None:
+            loader.changed()
+            kubelet_server.session_began.set()
+
         set_changed(assignments(), confirmed=False)
         service = pod_stream_service(runtime, pod_network, tasks, clock)
         service.include(VolumeTransferService(host.volumes, assignments).service)
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, loader.received))
+        service.include(kubelet_paths.service)
         session = Session(
             context,
             link,
@@ -210,7 +222,7 @@ async def run_on(
             node=status.node,
             on_registered=registered,
             deliver=deliver,
-            on_session=loader.changed,
+            on_session=session_began,
             on_heartbeat=on_heartbeat,
         )
         nursery.start_soon(network.run)
@@ -224,7 +236,9 @@ async def run_on(
         nursery.start_soon(pressure.run, tasks)
         nursery.start_soon(pods.admit_periodically)
         nursery.start_soon(LocalStorageEviction(host, runtime).run, tasks)
-        nursery.start_soon(UsageReporter(host, runtime, outbox, clock).run)
+        nursery.start_soon(usage.run)
+        if settings.kubelet_port:
+            nursery.start_soon(kubelet_server.run, settings.kubelet_port)
         nursery.start_soon(rotate_logs_periodically, runtime, assignments)
         nursery.start_soon(store.save_changes)
         nursery.start_soon(folders.run)

@@ -34,8 +34,8 @@ def measure(state: Path, image_folder: str) -> HostMeasurement:
         memory_bytes=total,
         memory_available_bytes=available,
         memory_used_bytes=used if used is not None else total - available,
-        node=_file_system(state),
-        images=_file_system(images if images.is_dir() else state),
+        node=file_system(state),
+        images=file_system(images if images.is_dir() else state),
         pids=allowed,
         pids_available=max(allowed - processes, 0),
         cpu_nanoseconds=cpu if cpu is not None else _cpu_nanoseconds(),
@@ -57,7 +57,7 @@ def huge_pages() -> dict[str, int]:
     return sizes
 
 
-def _file_system(folder: Path) -> FileSystem:
+def file_system(folder: Path) -> FileSystem:
     stats = os.statvfs(folder)
     return FileSystem(
         total_bytes=stats.f_blocks * stats.f_frsize,

@@ -14,9 +14,11 @@ import trio
 from orchestr8.api import codec
 from orchestr8.api.cluster.node import (
     ContainerImage,
+    DaemonEndpoint,
     Node,
     NodeAddress,
     NodeCondition,
+    NodeDaemonEndpoints,
     NodeSpec,
     NodeStatus,
     NodeSystemInfo,
@@ -187,6 +189,7 @@ def node_status(
         conditions=tuple(
             _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
         ),
+        daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
         overlay=network.overlay,
         node_info=NodeSystemInfo(
             architecture=facts.architecture,

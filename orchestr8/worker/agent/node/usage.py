@@ -55,9 +55,13 @@ def _rate(before: int, after: int, window_seconds: float) -> int:
 
 
 class UsageReporter:
-    """Samples and reports usage. What cannot be sent at the moment is dropped, since there is soon something newer."""
+    """Samples and reports usage. What cannot be sent at the moment is dropped, since there is soon something newer.
+
+    ``latest`` is the last report, or None.
+    """
 
     def __init__(self, host: Host, runtime: Runtime, outbox: Outbox, clock: Clock) -> None:
+        self.latest: Mapping[str, Any] | None = None
         self._host = host
         self._runtime = runtime
         self._outbox = outbox
@@ -74,7 +78,8 @@ class UsageReporter:
                     sample.monotonic_seconds - before.monotonic_seconds < _STALE_FACTOR * limits.USAGE_SECONDS
                 )
                 if before is not None and fresh:
-                    self._outbox.usage(report(before, sample))
+                    self.latest = report(before, sample)
+                    self._outbox.usage(self.latest)
                     pause_seconds = limits.USAGE_SECONDS
                 before = sample
             await trio.sleep(pause_seconds)

@@ -17,6 +17,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
@@ -35,6 +37,7 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.proxy import headers as fronts
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
+from orchestr8.master.apiserver.verbs.proxy.nodes import node_response
 from orchestr8.master.apiserver.verbs.proxy.targets import (
     PodPort,
     ProxyTarget,
@@ -53,14 +56,17 @@ class ProxyHandler:
         self._limiters: WeakValueDictionary[str, trio.CapacityLimiter] = WeakValueDictionary()  # by node
 
     async def answer(self, target: ResourceTarget, request: Request) -> Response | RelayedResponse:
-        """Return the pod's response.
+        """Return the response of the pod or node.
 
         Raises NotFound (the pod or Service), BadRequest (an invalid name) and HttpError 503 (nothing serves there).
         """
         if request.upgrade:
             raise HttpError(400, "BadRequest", "WebSockets are not proxied: use port-forward")
         proxied_name = parse_proxy_target(target.name)
-        backend = await self._backend(msgspec.structs.replace(target, name=proxied_name.name), proxied_name)
+        obj = (await writes.find_stored(self._deps, msgspec.structs.replace(target, name=proxied_name.name))).obj
+        if isinstance(obj, Node):
+            return node_response(self._deps.sessions, obj, proxied_name.port, request, self._limiter(obj.metadata.name))
+        backend = self._backend(obj, proxied_name)
         prefix, path = map(fronts.quote_path, split_proxy_path(request.path))
         query = f"?{request.query.raw}" if request.query.raw else ""
         if not path and request.method in ("GET", "HEAD"):  # otherwise relative links would miss the pod
@@ -90,20 +96,21 @@ class ProxyHandler:
 
         return RelayedResponse(run)
 
-    async def _backend(self, target: ResourceTarget, proxied_name: ProxyTarget) -> PodPort:
+    def _backend(self, obj: Object, proxied_name: ProxyTarget) -> PodPort:
         """Return the port to connect to; for a Service, that of any ready pod."""
-        obj = (await writes.find_stored(self._deps, target)).obj
         if isinstance(obj, Pod):
             return pod_port(obj, proxied_name)
         assert isinstance(obj, Service)
         backends = service_pod_ports(self._deps.store.view(), obj, proxied_name)
         return random.Random(self._deps.names.uid()).choice(backends)  # all randomness comes from ``names``
 
+    def _limiter(self, node: str) -> trio.CapacityLimiter:
+        return self._limiters.setdefault(node, trio.CapacityLimiter(limits.PROXY_REQUESTS_PER_NODE))
+
     @asynccontextmanager
     async def _connected(self, backend: PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
         """Connect to the pod. When too many requests are open on its node, wait: logs and exec need streams too."""
         node = backend.pod.spec.node_name or ""
-        limiter = self._limiters.setdefault(node, trio.CapacityLimiter(limits.PROXY_REQUESTS_PER_NODE))
         params = {"uid": backend.pod.metadata.uid, "port": backend.port, "address": backend.address}
-        async with limiter, self._deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
+        async with self._limiter(node), self._deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
             yield await start_tls(PodStream(stream), unverified_tls()) if tls else PodStream(stream)

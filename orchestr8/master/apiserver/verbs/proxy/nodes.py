@@ -1,0 +1,59 @@
+"""Pass a request for ``nodes/NAME/proxy`` to the kubelet's API of that node, over the worker's own connection."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from typing import Annotated
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.cluster.node import KUBELET_PORT, Node
+from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.master.apiserver.deps import Sessions
+from orchestr8.master.apiserver.messages import HttpError, Relay, RelayedResponse, Request
+from orchestr8.master.apiserver.routes import split_proxy_path
+from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+
+_HEAD_SECONDS = 60.0
+# A node says what its answer is, and a browser would show it with the rights that it has at this API.
+_INERT = (("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox"))
+
+
+class _Head(msgspec.Struct):
+    status: Annotated[int, msgspec.Meta(ge=200, le=599)]
+    content_type: Annotated[str, msgspec.Meta(pattern=r"\A[!-~]([ -~]{0,200}[!-~])?\Z")]
+
+
+def node_response(
+    sessions: Sessions, node: Node, port: str, request: Request, limiter: trio.CapacityLimiter
+) -> RelayedResponse:
+    """Return the node's response. ``port`` is the one in the path, or "". Raises BadRequest and HttpError 405."""
+    endpoints, name = node.status.daemon_endpoints, node.metadata.name
+    own_port = (endpoints and endpoints.kubelet_endpoint and endpoints.kubelet_endpoint.port) or KUBELET_PORT
+    if port not in ("", str(own_port)):
+        raise BadRequest(
+            f"of a node only the kubelet's port {own_port} is proxied: use the proxy of the pod that listens"
+        )
+    if request.method not in ("GET", "HEAD"):
+        raise HttpError(405, "MethodNotAllowed", "the kubelet's API only reads: use GET")
+    path = split_proxy_path(request.path)[1]
+
+    async def run(relay: Relay) -> None:
+        try:
+            with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:
+                params = {"path": path, "query": request.query.raw}
+                async with limiter, sessions.open_stream(name, "kubelet.get", params) as stream:
+                    scope.relative_deadline = _HEAD_SECONDS
+                    head = msgspec.convert(await stream.receive(), _Head)
+                    scope.deadline = math.inf
+                    await relay.begin(head.status, (("content-type", head.content_type), *_INERT))
+                    with suppress(trio.EndOfChannel):
+                        while request.method == "GET":
+                            await relay.send(msgspec.convert(await stream.receive(), bytes))
+        except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel, msgspec.ValidationError) as error:
+            raise unavailable(f"node {name} does not answer: {str(error) or 'nothing came in time'}") from error
+
+    return RelayedResponse(run)

@@ -1,0 +1,128 @@
+"""Answers the paths of the kubelet's API, for the node's own port and for masters (``nodes/NAME/proxy``) alike.
+
+Whoever calls has checked the client's rights. Everything here only reads.
+"""
+
+from __future__ import annotations
+
+import html
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import parse_qs, quote
+
+import msgspec
+import trio
+
+from orchestr8.api import codec
+from orchestr8.errors import NotFound, Orchestr8Error
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.worker.agent.host.log_files import open_below
+from orchestr8.worker.agent.node.kubelet_api import series, summary
+from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
+from orchestr8.worker.agent.pods.pod_task import PodTask
+
+TEXT = "text/plain; charset=utf-8"
+_JSON = "application/json"
+_PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
+_PIECE_BYTES = 64 * 1024
+_MEASURED_AT_ONCE = 2  # the agent's own work comes first
+_MEASURE_SECONDS = 30.0
+
+
+class Reply(NamedTuple):
+    """Writes one response: ``begin`` takes its status and content type once, ``send`` the pieces of its body."""
+
+    begin: Callable[[int, str], Awaitable[None]]
+    send: Callable[[bytes], Awaitable[None]]
+
+    async def whole(self, status: int, content_type: str, body: bytes) -> None:
+        await self.begin(status, content_type)
+        for start in range(0, len(body), _PIECE_BYTES):
+            await self.send(body[start : start + _PIECE_BYTES])
+
+
+class KubeletParams(msgspec.Struct, frozen=True):
+    """Holds the params of ``kubelet.get``: the decoded path, and the query as it was sent."""
+
+    path: str
+    query: str = ""
+
+
+class KubeletPaths:
+    """Answers requests. ``tasks`` are by the pod's uid; ``log_dir`` is the folder that /logs shows."""
+
+    def __init__(self, snapshots: SnapshotTaker, tasks: Mapping[str, PodTask], log_dir: Path) -> None:
+        self._snapshots = snapshots
+        self._tasks = tasks
+        self._log_dir = log_dir
+        self._measuring = trio.CapacityLimiter(_MEASURED_AT_ONCE)
+        self.service = RpcService(streams={"kubelet.get": self._answer_master}, roles=(MASTERS,))
+
+    async def answer(self, path: str, query: str, reply: Reply) -> None:
+        """Write the response to a GET. Raises what ``reply`` does, and OSError for a log that breaks off."""
+        if path == "/logs" or path.startswith("/logs/"):
+            await self._logs(path.removeprefix("/logs"), reply)
+            return
+        try:
+            with trio.fail_after(_MEASURE_SECONDS):
+                found = await self._document(path.rstrip("/"), query)
+        except (Orchestr8Error, OSError, trio.TooSlowError) as error:
+            await reply.whole(500, TEXT, f"the node cannot be measured: {str(error) or 'no answer in time'}\n".encode())
+        else:
+            await (reply.whole(200, *found) if found else reply.whole(404, TEXT, b"404 page not found\n"))
+
+    async def _document(self, path: str, query: str) -> tuple[str, bytes] | None:
+        if path in ("/healthz", "/healthz/ping"):
+            return TEXT, b"ok"
+        snapshots = self._snapshots
+        async with self._measuring:
+            match path:
+                case "/pods":
+                    return _JSON, self._pods()
+                case "/metrics":
+                    return _PROMETHEUS, series.kubelet(await snapshots.node(), await snapshots.claims())
+                case "/metrics/cadvisor":
+                    return _PROMETHEUS, series.cadvisor(await snapshots.node())
+                case "/metrics/resource":
+                    return _PROMETHEUS, series.resource(await snapshots.node())
+                case "/stats/summary" if parse_qs(query).get("only_cpu_and_memory") == ["true"]:
+                    return _JSON, msgspec.json.encode(summary.cpu_and_memory(await snapshots.node()))
+                case "/stats/summary":
+                    node = await snapshots.node()
+                    whole = summary.whole(node, await snapshots.storage(node), await snapshots.claims())
+                    return _JSON, msgspec.json.encode(whole)
+        return None
+
+    def _pods(self) -> bytes:
+        pods = (msgspec.structs.replace(task.pod, status=task.status) for task in self._tasks.values())
+        return b'{"kind":"PodList","apiVersion":"v1","metadata":{},"items":[%b]}' % b",".join(map(codec.encode, pods))
+
+    async def _logs(self, relative: str, reply: Reply) -> None:
+        try:
+            found = await trio.to_thread.run_sync(open_below, self._log_dir, relative)
+        except NotFound as error:
+            await reply.whole(404, TEXT, f"{error.message}\n".encode())
+            return
+        if isinstance(found, list):
+            links = "".join(f'<a href="{quote(os.fsencode(name))}">{html.escape(name)}</a>\n' for name in found)
+            await reply.whole(200, "text/html; charset=utf-8", f"<pre>\n{links}</pre>\n".encode(errors="replace"))
+            return
+        with found:
+            left_bytes = os.fstat(found.fileno()).st_size  # a log that grows must not be read for ever
+            await reply.begin(200, TEXT)
+            while data := await trio.to_thread.run_sync(found.read, min(left_bytes, _PIECE_BYTES)):
+                left_bytes -= len(data)
+                await reply.send(data)
+
+    async def _answer_master(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, KubeletParams)
+
+        async def begin(status: int, content_type: str) -> None:
+            await stream.send({"status": status, "content_type": content_type})
+
+        try:
+            await self.answer(request.path, request.query, Reply(begin, stream.send))
+        except OSError as error:
+            raise Orchestr8Error(f"{request.path} cannot be read: {error.strerror}") from error

@@ -1,0 +1,155 @@
+"""Writes the text for Prometheus of /metrics, /metrics/cadvisor and /metrics/resource. Pure.
+
+Names and labels are the kubelet's and cAdvisor's, because dashboards and alerts select by them. Series about the
+kubelet's own inner parts, such as PLEG or the Go runtime, have no counterpart here.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterable, Mapping
+
+from orchestr8.worker.agent.host.accounting import Interface
+from orchestr8.worker.agent.node.kubelet_api.snapshot import ClaimSnapshot, ContainerSnapshot, NodeSnapshot
+from orchestr8.worker.runtime.base import ContainerPhase
+
+_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+_Labels = Mapping[str, str]
+
+
+class _Exposition:
+    """Collects samples by family. With ``at`` each one carries that time, which metrics-server requires."""
+
+    def __init__(self, at: dt.datetime | None = None) -> None:
+        self._families: dict[str, dict[str, float]] = {}
+        self._end = f" {int(at.timestamp() * 1000)}\n" if at is not None else "\n"
+
+    def add(self, labels: _Labels, **values: float) -> None:
+        pairs = ",".join(f'{name}="{text.translate(_ESCAPES)}"' for name, text in sorted(labels.items()))
+        for name, value in values.items():
+            self._families.setdefault(name, {})[f"{{{pairs}}}" if pairs else ""] = value
+
+    def text(self) -> bytes:
+        lines = []
+        for name, samples in sorted(self._families.items()):
+            lines.append(f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n")
+            lines += [f"{name}{labels} {value}{self._end}" for labels, value in samples.items()]
+        return "".join(lines).encode()
+
+
+def kubelet(node: NodeSnapshot, claims: Mapping[str, Iterable[ClaimSnapshot]]) -> bytes:
+    """Return /metrics: the worker's own process, how much runs, and how full the volumes of claims are."""
+    series = _Exposition()
+    series.add({"node": node.name}, kubelet_node_name=1)
+    series.add(
+        {},
+        kubelet_running_pods=len(node.pods),
+        process_cpu_seconds_total=node.process.cpu_seconds,
+        process_resident_memory_bytes=node.process.resident_bytes,
+    )
+    for phase in ContainerPhase:
+        count = sum(pod.phases.count(phase) for pod in node.pods)
+        series.add({"container_state": phase.value}, kubelet_running_containers=count)
+    for pod in node.pods:
+        for each in claims.get(pod.pod.metadata.uid, ()):
+            size = each.file_system
+            series.add(
+                {"namespace": pod.pod.metadata.namespace, "persistentvolumeclaim": each.claim},
+                kubelet_volume_stats_capacity_bytes=size.total_bytes,
+                kubelet_volume_stats_available_bytes=size.available_bytes,
+                kubelet_volume_stats_used_bytes=size.total_bytes - size.available_bytes,
+                kubelet_volume_stats_inodes=size.inodes,
+                kubelet_volume_stats_inodes_free=size.inodes_free,
+                kubelet_volume_stats_inodes_used=size.inodes - size.inodes_free,
+            )
+    return series.text()
+
+
+def resource(node: NodeSnapshot) -> bytes:
+    """Return /metrics/resource: CPU time and working set of the node, its pods and their containers."""
+    series = _Exposition(node.at)
+    series.add(
+        {},
+        node_cpu_usage_seconds_total=node.host.cpu_nanoseconds / 1e9,
+        node_memory_working_set_bytes=node.host.memory_used_bytes,
+        resource_scrape_error=0,
+    )
+    for pod in (each for each in node.pods if each.containers):
+        labels = {"namespace": pod.pod.metadata.namespace, "pod": pod.pod.metadata.name}
+        series.add(
+            labels,
+            pod_cpu_usage_seconds_total=sum(each.stats.cpu_nanoseconds for each in pod.containers) / 1e9,
+            pod_memory_working_set_bytes=sum(each.stats.memory_bytes for each in pod.containers),
+        )
+        for each in pod.containers:
+            series.add(
+                {**labels, "container": each.state.name},
+                container_cpu_usage_seconds_total=each.stats.cpu_nanoseconds / 1e9,
+                container_memory_working_set_bytes=each.stats.memory_bytes,
+                container_start_time_seconds=(each.state.started_at or node.at).timestamp(),
+            )
+    return series.text()
+
+
+def cadvisor(node: NodeSnapshot) -> bytes:
+    """Return /metrics/cadvisor: the machine, the whole node as ``id="/"``, each container, and each pod's network."""
+    series, host = _Exposition(node.at), node.host
+    whole = {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""}
+    series.add({}, machine_cpu_cores=node.cpu_count, machine_memory_bytes=host.memory_bytes, container_scrape_error=0)
+    series.add({**whole, "cpu": "total"}, container_cpu_usage_seconds_total=host.cpu_nanoseconds / 1e9)
+    series.add(whole, container_memory_working_set_bytes=host.memory_used_bytes)
+    for pod in node.pods:
+        labels = {"namespace": pod.pod.metadata.namespace, "pod": pod.pod.metadata.name}
+        # Dashboards find a pod's network at its pause container: one with an image but without a container's name.
+        sandbox = {**labels, "container": "", "id": f"/{pod.sandbox_id}", "image": "pause", "name": pod.sandbox_id}
+        for interface in pod.interfaces:
+            _add_interface(series, sandbox, interface)
+        for each in pod.containers:
+            state = each.state
+            own = {"container": state.name, "id": each.counts.path, "image": state.image, "name": state.id}
+            _add_container(series, labels | own, each, node.at)
+    return series.text()
+
+
+def _add_container(series: _Exposition, labels: _Labels, container: ContainerSnapshot, at: dt.datetime) -> None:
+    stats, counts = container.stats, container.counts
+    series.add({**labels, "cpu": "total"}, container_cpu_usage_seconds_total=stats.cpu_nanoseconds / 1e9)
+    series.add(
+        labels,
+        container_last_seen=int(at.timestamp()),
+        container_start_time_seconds=int((container.state.started_at or at).timestamp()),
+        container_memory_working_set_bytes=stats.memory_bytes,
+        container_memory_usage_bytes=counts.memory_usage_bytes,
+        container_memory_rss=counts.rss_bytes,
+        container_memory_cache=counts.cache_bytes,
+        container_memory_swap=counts.swap_bytes,
+        container_spec_memory_limit_bytes=container.memory_limit_bytes,
+        container_oom_events_total=counts.oom_kills,
+        container_threads=stats.processes,
+    )
+    if counts.cpu_periods:  # only under a limit
+        series.add(
+            labels,
+            container_cpu_cfs_periods_total=counts.cpu_periods,
+            container_cpu_cfs_throttled_periods_total=counts.throttled_periods,
+            container_cpu_cfs_throttled_seconds_total=counts.throttled_seconds,
+        )
+    for device, disk in counts.disks.items():
+        series.add(
+            {**labels, "device": device},
+            container_fs_reads_total=disk.reads,
+            container_fs_writes_total=disk.writes,
+            container_fs_reads_bytes_total=disk.read_bytes,
+            container_fs_writes_bytes_total=disk.written_bytes,
+        )
+
+
+def _add_interface(series: _Exposition, labels: _Labels, interface: Interface) -> None:
+    for way, counts in (("receive", interface.received), ("transmit", interface.transmitted)):
+        values = {
+            f"container_network_{way}_bytes_total": counts.bytes,
+            f"container_network_{way}_packets_total": counts.packets,
+            f"container_network_{way}_errors_total": counts.errors,
+            f"container_network_{way}_packets_dropped_total": counts.dropped,
+        }
+        series.add({**labels, "interface": interface.name}, **values)

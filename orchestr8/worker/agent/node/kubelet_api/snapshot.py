@@ -1,0 +1,175 @@
+"""Measures the node and its running pods for one answer of the kubelet's API."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api import quantity
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host import accounting
+from orchestr8.worker.agent.host.accounting import GroupCounts, Interface, OwnProcess
+from orchestr8.worker.agent.host.base import FileSystem, HostMeasurement
+from orchestr8.worker.agent.host.measure import file_system
+from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.runtime.base import ContainerPhase, ContainerStats, ContainerStorage, RuntimeContainer
+
+_VOLUME_SECONDS = 2.0  # a share whose server is gone never answers
+_STORAGE_SECONDS = 60.0  # how long the result of walking files is used
+
+
+class ContainerSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds one running container. ``cpu_nanocores`` is its rate of the last seconds, None before it is known."""
+
+    state: RuntimeContainer
+    stats: ContainerStats
+    counts: GroupCounts
+    cpu_nanocores: int | None
+    memory_limit_bytes: int
+
+
+class ClaimSnapshot(msgspec.Struct, frozen=True):
+    """Holds the file system on which the pod's ``volume`` has the data of ``claim``."""
+
+    volume: str
+    claim: str
+    file_system: FileSystem
+
+
+class PodSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds one pod with a running sandbox. ``phases`` are those of all its containers, running or not."""
+
+    pod: Pod
+    started_at: dt.datetime
+    sandbox_id: str
+    containers: tuple[ContainerSnapshot, ...]
+    phases: tuple[ContainerPhase, ...]
+    interfaces: tuple[Interface, ...]
+
+
+class NodeSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds the node at one moment."""
+
+    name: str
+    at: dt.datetime
+    cpu_count: int
+    cpu_nanocores: int | None
+    host: HostMeasurement
+    process: OwnProcess
+    pods: tuple[PodSnapshot, ...]
+
+
+class StorageSnapshot(msgspec.Struct, frozen=True):
+    """Holds what lies on the disk: of containers by id, and of volumes by the pod's uid and their name."""
+
+    containers: Mapping[str, ContainerStorage]
+    volumes: Mapping[str, Mapping[str, int]]
+
+
+class SnapshotTaker:
+    """Takes snapshots. ``usage()`` returns the last report of usage.py, which has the rates of CPU, or None.
+
+    Methods raise what the runtime does, and OSError.
+    """
+
+    def __init__(
+        self, context: AgentContext, tasks: Mapping[str, PodTask], usage: Callable[[], Mapping[str, Any] | None]
+    ) -> None:
+        self._context = context
+        self._tasks = tasks
+        self._usage = usage
+        self._image_folder = ""
+        self._volume_thread = trio.CapacityLimiter(1)
+        self._storage_lock = trio.Lock()
+        self._storage = StorageSnapshot({}, {})
+        self._storage_until = float("-inf")
+
+    async def node(self) -> NodeSnapshot:
+        context, usage = self._context, self._usage() or {}
+        self._image_folder = self._image_folder or await context.runtime.images.folder()
+        stats = {each.id: each for each in await context.runtime.stats.containers()}
+        at, host = context.clock.now(), await context.host.measure(self._image_folder)
+        rates = {(uid, name): rate for uid, containers in usage.get("pods", ()) for name, rate, _ in containers}
+        observed = [(task.allocated_pod, task.status.start_time, task.observed) for task in self._tasks.values()]
+
+        def read() -> NodeSnapshot:
+            pods = []
+            for pod, started_at, seen in observed:
+                if seen.sandbox is None or not seen.sandbox.network_pid:
+                    continue
+                states = [attempts[-1] for attempts in seen.containers.values() if attempts]
+                running = [_container(pod, each, stats[each.id], rates) for each in states if each.id in stats]
+                pods.append(
+                    PodSnapshot(
+                        pod=pod,
+                        started_at=started_at or seen.sandbox.created_at,
+                        sandbox_id=seen.sandbox.id,
+                        containers=tuple(running),
+                        phases=tuple(each.phase for each in states),
+                        interfaces=accounting.interfaces(seen.sandbox.network_pid),
+                    )
+                )
+            return NodeSnapshot(
+                name=context.settings.node_name,
+                at=at,
+                cpu_count=context.facts.cpu_count,
+                cpu_nanocores=usage.get("cpu_nanocores"),
+                host=host,
+                process=accounting.own_process(),
+                pods=tuple(pods),
+            )
+
+        return await trio.to_thread.run_sync(read)
+
+    async def claims(self) -> Mapping[str, list[ClaimSnapshot]]:
+        """Return the mounted claims by the pod's uid. Those that were not reached in time are left out."""
+        mounted = [
+            (uid, use, path)
+            for uid, task in self._tasks.items()
+            for use in claims_of(task.pod)
+            if (path := task.observed.paths.get(use.volume))
+        ]
+        found: dict[str, list[ClaimSnapshot]] = {}
+        with trio.move_on_after(_VOLUME_SECONDS):
+            for uid, use, path in mounted:
+                with suppress(OSError):
+                    measured = await trio.to_thread.run_sync(
+                        file_system, Path(path), abandon_on_cancel=True, limiter=self._volume_thread
+                    )
+                    found.setdefault(uid, []).append(ClaimSnapshot(use.volume, use.claim, measured))
+        return found
+
+    async def storage(self, node: NodeSnapshot) -> StorageSnapshot:
+        """Return what the pods have on the disk, as of the last minute."""
+        context = self._context
+        async with self._storage_lock:
+            if self._storage_until <= trio.current_time():
+                ids = [each.state.id for pod in node.pods for each in pod.containers]
+                uids = [each.pod.metadata.uid for each in node.pods]
+                self._storage = StorageSnapshot(
+                    {id_: await context.runtime.stats.storage(id_) for id_ in ids},
+                    {uid: await context.host.volume_bytes(uid) for uid in uids},
+                )
+                self._storage_until = trio.current_time() + _STORAGE_SECONDS
+        return self._storage
+
+
+def _container(
+    pod: Pod, state: RuntimeContainer, stats: ContainerStats, rates: Mapping[tuple[str, str], int]
+) -> ContainerSnapshot:
+    resources = next((each.resources for each in pod.spec.init_and_main_containers if each.name == state.name), None)
+    return ContainerSnapshot(
+        state=state,
+        stats=stats,
+        counts=accounting.group_counts(state.pid),
+        cpu_nanocores=rates.get((pod.metadata.uid, state.name)),
+        memory_limit_bytes=quantity.memory_bytes(resources.limits.get("memory", "0") if resources else "0"),
+    )

@@ -1,0 +1,36 @@
+"""Test which names a node's serving certificate gets, and that it is of no use as a client's."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import pytest
+
+from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.kubelet_access import server_names
+from orchestr8.pki import ca, certificates
+from tests.unit.master.apiserver.fakes import AUTHORITY
+
+MASTER, OWN = "10.0.0.1", "10.0.0.9"
+
+
+@pytest.mark.parametrize(
+    ("name", "source", "names"),
+    [
+        ("w1", OWN, (OWN, "w1")),  # not the master's address, which it claims too
+        ("w1", "192.0.2.1", ("w1",)),  # behind NAT
+        ("m1", OWN, (OWN,)),
+        ("10.0.0.2", OWN, (OWN,)),
+        ("m1", "127.0.0.1", (OWN, MASTER, "m1")),
+    ],
+)
+def test_a_node_serves_only_under_what_is_its_own(name: str, source: str, names: tuple[str, ...]) -> None:
+    claimed = tuple(NodeAddress(type="InternalIP", address=each) for each in (OWN, MASTER))
+    node = Node(metadata=ObjectMeta(name=name), status=NodeStatus(addresses=claimed))
+    assert server_names(node, source, {"m1", MASTER}) == names
+
+
+def test_the_certificate_opens_no_connection() -> None:
+    subject, now = certificates.kubelet_server("w1", (OWN,)), dt.datetime.now(dt.UTC)
+    assert not certificates.read(certificates.issue(AUTHORITY, ca.new_key().public_key(), subject, now)).for_clients
