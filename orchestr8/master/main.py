@@ -46,10 +46,12 @@ from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
 from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.host_probes import HostProber, Ping
+from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.state_lock import exclusive_state
+from orchestr8.master.storage_migration import run_migrations
 from orchestr8.master.store_health import record_store_events
 from orchestr8.names import NameGenerator, host_port, system_name_generator
 from orchestr8.pki import ca, files, join, tls_contexts
@@ -204,6 +206,7 @@ async def serve_master(
         if context.encryption is not None:
             offered.include(context.encryption.service(me))
         offered.include(NodeTokenService(store, authority, context.clock, context.names).service)
+        offered.include(PodCertificateService(store, context.clock, context.names).service)
         deps = _api_deps(settings, context, authority, store, masters, nodes, clocks, backups)
         offered.include(kubelet_access_service(deps))
         async with trio.open_nursery() as nursery:
@@ -265,6 +268,7 @@ def _controllers(
             nursery.start_soon(
                 run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
             )
+            nursery.start_soon(run_migrations, leadership, deps)
             nursery.start_soon(own_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:

@@ -63,9 +63,9 @@ from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
+from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_folders import FolderCleanup, VolumeTransferService
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
-from orchestr8.worker.agent.volumes.tokens import ServiceAccountTokens
 from orchestr8.worker.dns.base import DnsData, NodeDns
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 from orchestr8.worker.runtime.base import Runtime
@@ -151,7 +151,7 @@ async def run_on(
         network=lambda: fitness.with_findings(network.report()),
         woken=status_due,
     )
-    tokens, folders = ServiceAccountTokens(host, clock, connection), FolderCleanup(context)
+    tokens, folders = PodCredentials(host, clock, connection), FolderCleanup(context)
     node = NodeResources(
         images=images,
         volumes=PodVolumes(host, runtime, outbox, assignments, offered, tokens),

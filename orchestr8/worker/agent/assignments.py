@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from orchestr8.api import codec
+from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
 from orchestr8.api.config import ConfigMap, Secret
@@ -37,6 +38,7 @@ PULL_SECRETS = (DOCKER_CONFIG_JSON_SECRET, DOCKER_CFG_SECRET, BASIC_AUTH_SECRET)
 KINDS = frozenset(
     {
         "ClusterSettings",
+        "ClusterTrustBundle",
         "LoadedImage",
         "Pod",
         "ConfigMap",
@@ -150,6 +152,9 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
 
     def loaded_images(self) -> list[LoadedImage]:
         return [obj for obj in self.objects.values() if isinstance(obj, LoadedImage)]
+
+    def trust_bundles(self) -> list[ClusterTrustBundle]:
+        return [obj for obj in self.objects.values() if isinstance(obj, ClusterTrustBundle)]
 
     def settings(self) -> ClusterSettings:
         """Return the settings of the whole cluster; all defaults when nothing is set."""
