@@ -31,6 +31,7 @@ from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, LABEL_POD_UID
 from orchestr8.worker.runtime.image_store import RegistryTrust
+from orchestr8.worker.runtime.log_folders import LogFolders
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 
 _ASK_SECONDS = 5.0
@@ -128,9 +129,11 @@ def podman_leftovers(settings: WorkerSettings) -> PodmanLeftovers:
 
 
 def remove_from_podman(left: PodmanLeftovers) -> None:
-    """Remove the pods at once, then the images that nobody else's container uses."""
+    """Remove the pods at once with their logs, then the images that nobody else's container uses."""
     if left.pods:
         _podman("pod", "rm", "--force", "--time=0", *left.pods.values())
+    logs = LogFolders()
+    logs.remove_pods(logs.pod_uids())
     for image in left.images:
         _podman("rmi", image)
 

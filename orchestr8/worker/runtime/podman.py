@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import msgspec
@@ -42,6 +42,7 @@ from orchestr8.worker.runtime.isolation import (
     oci_resources,
     process_limits,
 )
+from orchestr8.worker.runtime.log_folders import LogFolders
 from orchestr8.worker.runtime.logs import read_log, rotate_log
 from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
@@ -74,6 +75,15 @@ async def open_podman(
         nursery.cancel_scope.cancel()
 
 
+@contextlib.contextmanager
+def _without_collectors() -> Iterator[None]:
+    """Go on if /var/log cannot be written: the container runs all the same, and the API serves its log."""
+    try:
+        yield
+    except OSError as error:
+        get_logger().warning("log collectors will not find a container's log", why=str(error))
+
+
 class PodmanRuntime:
     """Run sandboxes and containers on one Podman socket (``Runtime``)."""
 
@@ -86,6 +96,7 @@ class PodmanRuntime:
         self._containers_with_commands: set[str] = set()  # containers in which we have run a command
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
         self._limits = process_limits()
+        self._log_folders = LogFolders()
         self._version = ""
         self._prepared = False
         self._preparing = trio.Lock()
@@ -137,6 +148,8 @@ class PodmanRuntime:
                 states[item["Id"]] = self._containers.unchanged(item) or await self.inspect_container(item["Id"])
         for gone in known_before - {item["Id"] for item in ours}:
             self._forget(gone)  # somebody else removed it
+        if known_before != set(self._containers.pods) or not known_before:
+            await self._remove_stray_logs()
         return translate.group_sandboxes(ours, states)
 
     async def create_sandbox(self, spec: SandboxSpec) -> Sandbox:
@@ -191,17 +204,24 @@ class PodmanRuntime:
             await self._delete(f"/pods/{sandbox_id}", {"force": "true", "timeout": "0"})
             for container in pod.get("Containers") or ():
                 self._forget(container["Id"])
+            await trio.to_thread.run_sync(self._log_folders.remove_pods, [pod["Labels"][LABEL_POD_UID]])
 
     # -- containers -----------------------------------------------------------------------------------
 
     async def create_container(self, sandbox: Sandbox, spec: ContainerSpec) -> str:
-        body = translate.container_body(sandbox, spec, self._limits)
+        log: Path | None = None
+        with _without_collectors():
+            log = await trio.to_thread.run_sync(self._log_folders.prepare, sandbox, spec)
+        body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
         try:
             made = await self._client.call("POST", "/containers/create", body=body)
         except ContainerNotFound as error:
             raise RuntimeFailed(error.message) from error
         container_id = str(made.json()["Id"])
         self._containers.pods[container_id] = sandbox.pod_uid
+        if log is not None:
+            with _without_collectors(), trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(self._log_folders.link, sandbox, log, container_id)
         return container_id
 
     async def start_container(self, container_id: str) -> RuntimeContainer:
@@ -249,6 +269,7 @@ class PodmanRuntime:
             query = {"force": "true", "timeout": "0", "volumes": "true"}  # the volumes that its image declares
             await self._delete(f"/containers/{container_id}", query)
         self._forget(container_id)
+        await trio.to_thread.run_sync(self._log_folders.remove_container, container_id)
 
     async def inspect_container(self, container_id: str) -> RuntimeContainer:
         return await self._containers.inspect(container_id)
@@ -317,6 +338,12 @@ class PodmanRuntime:
                 if "conmon exited prematurely" not in error.message:
                     raise
         await self._client.call("DELETE", path, query)
+
+    async def _remove_stray_logs(self) -> None:
+        """Remove the logs of pods whose sandboxes went without us. The sandboxes must have been listed."""
+        with_logs = await trio.to_thread.run_sync(self._log_folders.pod_uids)
+        if strays := with_logs - set(self._containers.pods.values()):
+            await trio.to_thread.run_sync(self._log_folders.remove_pods, strays)
 
     async def _end_sessions(self, container_id: str) -> None:
         if container_id in self._containers_with_commands:

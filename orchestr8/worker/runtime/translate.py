@@ -77,8 +77,8 @@ def _own_users(first_id: int) -> dict[str, Any]:
     return {"userns": {"nsmode": "private"}, "idmappings": {"UIDMap": ids, "GIDMap": ids}}
 
 
-def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits) -> dict[str, Any]:
-    """Return the body that creates a container.
+def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits, log_path: str = "") -> dict[str, Any]:
+    """Return the body that creates a container. Without ``log_path``, its log is in Podman's storage.
 
     Soft and hard limits are equal, because the API of 4.3 swaps the two. No limit of processes is written as 0:
     crun 1.8 refuses -1, and without the field Podman sets a limit of its own.
@@ -118,7 +118,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits)
         "restart_policy": "no",
         # Turns off the image's own health check: the pod's probes replace it, and Podman would start a timer for it.
         "healthconfig": {"Test": ["NONE"]},
-        "log_configuration": {"driver": "k8s-file", "size": spec.log_file_bytes},
+        "log_configuration": {"driver": "k8s-file", "path": log_path, "size": spec.log_file_bytes},
     }
     optional = {
         "entrypoint": list(spec.command),

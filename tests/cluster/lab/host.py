@@ -1,8 +1,8 @@
 """One machine of the lab: network, mount, pid, uts, ipc and cgroup namespaces below an init that reaps.
 
-The host sees the machine's own files, but /etc, /root, /var/lib and what it writes there are its own (overlays that
-survive ``power_off``), /run and /dev/shm are empty at each boot, and /var/lib/containers is a folder of its own on a
-real disk. Its boot id changes with each boot. ``power_off`` is a power cut: nothing gets a chance to say goodbye.
+The host sees the machine's own files, but what it writes in /etc, /root, /var/lib and /var/log is its own (overlays
+that survive ``power_off``), /run and /dev/shm are empty at each boot, and /var/lib/containers is a folder of its own on
+a real disk. Its boot id changes with each boot. ``power_off`` is a power cut: nothing gets a chance to say goodbye.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from typing import Any
 from tests.cluster.lab import cgroups
 from tests.cluster.lab.segment import LabFailed, Segment
 
-_OVERLAYS = ("etc", "root", "var/lib")
+_OVERLAYS = ("etc", "root", "var/lib", "var/log")
 # What orchestr8 has on the machine itself, where somebody tried it, is not there on its hosts.
 _HIDDEN = (
-    *("/etc/orchestr8", "/root/.kube", "/var/lib/orchestr8"),
+    *("/etc/orchestr8", "/root/.kube", "/var/lib/orchestr8", "/var/log/pods", "/var/log/containers"),
     "/etc/containers/registries.conf.d/90-orchestr8.conf",
     *(f"/etc/systemd/system/orchestr8-{role}.service" for role in ("master", "worker")),
 )
@@ -239,7 +239,7 @@ class Host:
         for part in _OVERLAYS:
             if path.startswith(f"/{part}/"):
                 return self.folder / part / "upper" / Path(path).relative_to(f"/{part}")
-        raise ValueError(f"{path}: only /etc, /root and /var/lib belong to the host alone")
+        raise ValueError(f"{path}: only /etc, /root, /var/lib and /var/log belong to the host alone")
 
     def prepare_disk(self, hosts_file: str, registry: str) -> None:
         for part in _OVERLAYS:

@@ -90,8 +90,7 @@ def _processes(here: Space, cluster: Cluster) -> int:
 
 def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
     """Return what the logs of the pod's containers take on the disk; files that are linked twice count once."""
-    ids = [each["containerID"].removeprefix("podman://") for each in pod["status"]["containerStatuses"]]
-    folders = " ".join(f"/var/lib/containers/storage/overlay-containers/{each}/userdata/ctr.log*" for each in ids)
+    folders = f"/var/log/pods/*_{pod['metadata']['uid']}/*/*.log*"
     listed = cluster.lab[host].run(["sh", "-c", f"du -kc {folders} | tail -n 1"]).stdout
     return int(listed.split()[0])
 
