@@ -76,6 +76,9 @@ def test_a_pull_secret_opens_a_registry_to_its_pods_alone_and_stays_on_no_disk(
     here.pod_when("by-account", "runs with the secret of its account", is_live)
     here.create(of_image("without", image, "Always"))
     fails_with(here, "without", "unauthorized")
+    node = here.get("Pod", "with")["spec"]["nodeName"]
+    here.create(of_image("from-the-node", image, "IfNotPresent", nodeName=node))
+    fails_with(here, "from-the-node", "unauthorized")
     config = secret["stringData"][".dockerconfigjson"]
     auth = json.loads(config)["auths"][PLAIN]["auth"]
     traces = (auth, base64.b64encode(config.encode()).decode()[:60], base64.b64encode(auth.encode()).decode())

@@ -1,19 +1,21 @@
 """Brings images to the node, for all its pods.
 
-Pods that want the same image with the same credentials share one pull, which ends early only when the last of them is
+Pods that want the same image with the same pull secrets share one pull, which ends early only when the last of them is
 gone. Back-off belongs to the pod (pods/backoff.py); here a failure is only reported. A pull has no deadline of its own
 but must get on: when nothing comes for ``pullProgressDeadlineSeconds`` it is given up.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
 from typing import Literal
 
 import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.config import Secret
 from orchestr8.api.images.names import Reference, complete, parse
 from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
@@ -21,7 +23,7 @@ from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images import pull_records, registries
-from orchestr8.worker.agent.images.registries import RegistryLogin, logins
+from orchestr8.worker.agent.images.registries import PullSource
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.image_store import (
     Image,
@@ -63,31 +65,38 @@ class ImageManager:
         self._clock = clock
         self._make_own = own
         self._cached: dict[str, Image] = {}
+        self._unrecorded: set[str] = set()
         self._locks: dict[str, trio.Lock] = {}
         self._limiter = trio.CapacityLimiter(1)
 
-    async def ensure(self, image: str, policy: str) -> Literal["here", "missing"]:
-        """Return whether the image is here, or ``missing`` and must be pulled. Raises InvalidImageName,
-        ImageNeverPulled, and what ``find`` raises."""
-        reference = complete(image)
+    async def ensure(
+        self, image: str, policy: str, secrets: Sequence[Secret], *, had_it: bool
+    ) -> Literal["here", "missing"]:
+        """Return whether the image is here for a pod with these pull secrets, or ``missing`` and must be pulled.
+
+        ``had_it``: the pod has run the image on this node, and needs no secret to go on, as after a boot without
+        masters. Raises InvalidImageName, ImageNeverPulled, and what ``find`` raises.
+        """
+        reference = parse(image)
         if policy == "Always":
             return "missing"
-        if await self.look(image) is not None:
-            self._keep_records(self.records.touched(reference, self._now()))
+        found = await self.look(image)
+        if found is not None and (had_it or self._admits(found, reference, secrets)):
+            self._keep_records(self.records.touched(reference.exact, self._now()))
             return "here"
         if policy == "Never":
-            if await self._load_own_image(image):
+            if found is None and await self._load_own_image(image):
                 return "here"
             raise ImageNeverPulled(f'Container image "{image}" is not present with pull policy of Never')
         return "missing"
 
-    async def pull(self, image: str, policy: str, secrets: Sequence[RegistryLogin], tell: OnPullProgress) -> PullResult:
-        """Pull an image. ``secrets``: what the pod's pull secrets hold. Raises InvalidImageName, ImagePullFailed."""
+    async def pull(self, image: str, policy: str, secrets: Sequence[Secret], tell: OnPullProgress) -> PullResult:
+        """Pull an image. ``secrets``: the pod's pull secrets. Raises InvalidImageName, ImagePullFailed."""
         reference = parse(image)
         asks = self._pull_sources(reference, secrets)
 
         async def work(tell: OnPullProgress) -> PullResult:
-            return await self._pull_in_turn(reference, policy, asks, tell)
+            return await self._pull_in_turn(reference, policy, secrets, asks, tell)
 
         return await self.shared_pulls.join((reference.exact, policy == "Always", asks), work, tell)
 
@@ -125,23 +134,26 @@ class ImageManager:
         await self._store.load(pieces())
         return await self.look(image) is not None
 
-    def _pull_sources(
-        self, reference: Reference, secrets: Sequence[RegistryLogin]
-    ) -> tuple[tuple[str, PullCredentials | None], ...]:
-        """Return which registries to ask with which login, in order: (name without tag, login)."""
+    def _admits(self, image: Image, reference: Reference, secrets: Sequence[Secret]) -> bool:
+        """Return whether a pod with these pull secrets may use an image that is here without asking its registry."""
+        if reference.exact in self._unrecorded:
+            return False
+        admitted = self.records.admits(image, reference.name, [registries.secret_id(each) for each in secrets])
+        return admitted or self._is_loaded(reference)
+
+    def _is_loaded(self, reference: Reference) -> bool:
+        return any(reference.exact in image.spec.names for image in self._assignments().loaded_images())
+
+    def _pull_sources(self, reference: Reference, secrets: Sequence[Secret]) -> tuple[PullSource, ...]:
         assignments = self._assignments()
-        listed = assignments.settings().spec.registries
-        asks: list[tuple[str, PullCredentials | None]] = []
-        for name in registries.pull_names(reference, listed):
-            credentials = logins((*secrets, *registries.cluster_logins(name, listed, assignments.secret)), name)
-            asks += [(name, login) for login in credentials or (None,)]
-        return tuple(asks)
+        return registries.pull_sources(reference, secrets, assignments.settings().spec.registries, assignments.secret)
 
     async def _pull_in_turn(
         self,
         reference: Reference,
         policy: str,
-        asks: Sequence[tuple[str, PullCredentials | None]],
+        secrets: Sequence[Secret],
+        asks: Sequence[PullSource],
         tell: OnPullProgress,
     ) -> PullResult:
         if policy != "Always" and (image := await self._from_other_nodes(reference)) is not None:
@@ -150,10 +162,11 @@ class ImageManager:
         self._limiter.total_tokens = self._assignments().settings().spec.images.parallel_pulls
         try:
             async with lock, self._limiter:
-                image = await self._store.find(reference.exact) if policy != "Always" else None
+                image = await self._store.find(reference.exact)
                 began = self._clock.monotonic_seconds()
-                if image is None:
-                    image = await self._pull_anywhere(reference, asks, tell)
+                if image is None or policy == "Always" or not self._admits(image, reference, secrets):
+                    with self._until_recorded(reference) if image is None else contextlib.nullcontext():
+                        image = await self._pull_anywhere(reference, asks, image, tell)
                 self._cached[reference.exact] = image
                 return PullResult(image=image, seconds=self._clock.monotonic_seconds() - began)
         except ImagePullFailed as error:
@@ -164,11 +177,20 @@ class ImageManager:
             if not lock.locked():
                 self._locks.pop(reference.exact, None)
 
+    @contextlib.contextmanager
+    def _until_recorded(self, reference: Reference) -> Iterator[None]:
+        """Give the image to no other pod in this block: the runtime has it before we know whose it is."""
+        self._unrecorded.add(reference.exact)
+        try:
+            yield
+        finally:
+            self._unrecorded.discard(reference.exact)
+
     async def _from_other_nodes(self, reference: Reference) -> Image | None:
         """Wait for an image that was loaded by hand and is on its way (loaded_images.py): no registry may know it.
         Return None when it is no such image, or does not come."""
         assignments = self._assignments()
-        if not any(reference.exact in image.spec.names for image in assignments.loaded_images()):
+        if not self._is_loaded(reference):
             return None
         with trio.move_on_after(assignments.settings().spec.images.pull_progress_deadline_seconds):
             while (loaded := await self._store.find(reference.exact)) is None:  # noqa: ASYNC110 - Podman tells nobody
@@ -178,17 +200,21 @@ class ImageManager:
         return None
 
     async def _pull_anywhere(
-        self, reference: Reference, asks: Sequence[tuple[str, PullCredentials | None]], tell: OnPullProgress
+        self, reference: Reference, asks: Sequence[PullSource], known: Image | None, tell: OnPullProgress
     ) -> Image:
+        """Ask one source after the other. ``known``: the image that has this name on the node now."""
         before = {image.id for image in await self._store.list()}
         problems: list[str] = []
-        for name, login in asks:
+        for name, login, secrets in asks:
             pull_name = f"{name}@{reference.digest}" if reference.digest else f"{name}:{reference.tag}"
             try:
                 pulled = await self._pull_once(pull_name, login, tell)
             except ImagePullFailed as error:
                 problems.append(error.message)
                 continue
+            # What every pod could use before stays so, whoever pulls it again.
+            if known is None or known.id != pulled.id or not self.records.admits(known, reference.name, ()):
+                self._keep_records(self.records.opened_by(pulled, reference.name, secrets, self._now()))
             own = await self._under_own_name(reference, name, pull_name)
             self._keep_records(self.records.with_pulled(pulled, own, before, self._now()))
             return await self._store.find(reference.exact) or pulled

@@ -2,6 +2,10 @@
 
 An image that was here before our pull brought it (loaded by hand, built, pulled by an operator) never gets a record, so
 nothing here ever removes it. Times are wall seconds: they must outlive a reboot.
+
+An image that came by a pod's pull secret is private: the node gives it only to pods with a Secret that the registry has
+accepted for it. The record names such Secrets and has nothing of what they hold.
+Source: Kubernetes, "Images", "Ensure image pull credential verification".
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from orchestr8.api.cluster.image_settings import ImageSettings
 from orchestr8.worker.runtime.image_store import DiskUse, Image
 
 TOUCH_SECONDS = 60.0
+_SECRETS_MAX = 64  # of one image and repository; the pods of one that is forgotten ask the registry again
 
 
 class PullRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,11 +30,40 @@ class PullRecord(msgspec.Struct, frozen=True, kw_only=True):
     in_use: bool = False
 
 
+class PrivateImage(msgspec.Struct, frozen=True, kw_only=True):
+    """Records the Secrets that have opened an image, by its repositories, and when the last one did."""
+
+    pulled_with: Mapping[str, tuple[str, ...]]
+    pulled_at: float
+
+
 class PullRecords(msgspec.Struct, frozen=True, kw_only=True):
     """Records the images that this node has pulled, by their ids."""
 
     format: int = 1
     images: Mapping[str, PullRecord] = {}
+    private: Mapping[str, PrivateImage] = {}
+
+    def admits(self, image: Image, repository: str, secrets: Collection[str]) -> bool:
+        """Return whether a pod with these pull secrets may use the image, which it names in this repository."""
+        entry = self.private.get(image.id)
+        if entry is None:
+            return True
+        if repository in entry.pulled_with:
+            return not set(entry.pulled_with[repository]).isdisjoint(secrets)
+        # Podman finds an image by its digest under any name.
+        return any(name.startswith((f"{repository}:", f"{repository}@")) for name in image.names)
+
+    def opened_by(self, image: Image, repository: str, secrets: Sequence[str], now: float) -> PullRecords:
+        """Note that the registry gave the image for these Secrets. With none, it is every pod's from now on."""
+        entry = self.private.get(image.id)
+        known = dict(entry.pulled_with) if entry is not None else {}
+        earlier = known.pop(repository, ())
+        if secrets:
+            known[repository] = tuple(dict.fromkeys((*secrets, *earlier)))[:_SECRETS_MAX]
+        others = {key: value for key, value in self.private.items() if key != image.id}
+        own = {image.id: PrivateImage(pulled_with=known, pulled_at=now)} if known else {}
+        return msgspec.structs.replace(self, private=others | own)
 
     def with_pulled(self, image: Image, name: str, before: Collection[str], now: float) -> PullRecords:
         """Add an image that was pulled. ``before``: ids of the images that were here when the pull began."""
@@ -48,7 +82,7 @@ class PullRecords(msgspec.Struct, frozen=True, kw_only=True):
 
     def after_listing(self, images: Iterable[Image], now: float) -> PullRecords:
         """Drop records whose image is gone. An image in use counts as used now, and one that no longer is, as used
-        until now."""
+        until now. ``now``: when the listing began."""
         listed = {image.id: image for image in images}
         entries = {}
         for identifier, entry in self.images.items():
@@ -58,7 +92,8 @@ class PullRecords(msgspec.Struct, frozen=True, kw_only=True):
             if image.used != entry.in_use:
                 entry = msgspec.structs.replace(entry, in_use=image.used, last_used=max(entry.last_used, now))
             entries[identifier] = entry
-        return msgspec.structs.replace(self, images=entries)
+        private = {key: entry for key, entry in self.private.items() if key in listed or entry.pulled_at >= now}
+        return msgspec.structs.replace(self, images=entries, private=private)
 
     def wanted_since(self, names: Sequence[str], since: float) -> bool:
         """Return whether a pod was about to use the image of these names then or later."""

@@ -14,7 +14,7 @@ import base64
 import binascii
 import fnmatch
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -27,6 +27,36 @@ from orchestr8.worker.runtime.image_store import PullCredentials, RegistryTrust
 SECRETS_NAMESPACE = "kube-system"
 _KEYS = {DOCKER_CONFIG_JSON_SECRET: ".dockerconfigjson", DOCKER_CFG_SECRET: ".dockercfg"}
 _DOCKER_HUB = ("index.docker.io", "registry-1.docker.io")
+
+
+class PullSource(NamedTuple):
+    """Says where to ask for an image (a name without tag) and with which login. ``secrets`` identifies the pod's pull
+    secrets that hold the login; it is empty where every pod could ask in the same way."""
+
+    name: str
+    login: PullCredentials | None
+    secrets: tuple[str, ...]
+
+
+def pull_sources(
+    reference: Reference,
+    secrets: Sequence[Secret],
+    registries: Sequence[RegistrySettings],
+    secret: Callable[[str, str], Secret | None],
+) -> tuple[PullSource, ...]:
+    """Return where to ask for the image of a pod with these pull secrets, in order. ``secret``: finds a Secret."""
+    sources = []
+    for name in pull_names(reference, registries):
+        of_cluster = cluster_logins(name, registries, secret)
+        for login in logins((*registry_logins(secrets), *of_cluster), name) or (None,):
+            holders = (secret_id(each) for each in secrets if login in logins(_of_secret(each), name))
+            sources.append(PullSource(name, login, () if login in logins(of_cluster, name) else tuple(holders)))
+    return tuple(sources)
+
+
+def secret_id(secret: Secret) -> str:
+    """Return what tells a Secret from all others, also from a later one of its name."""
+    return f"{secret.metadata.namespace}/{secret.metadata.name}/{secret.metadata.uid}"
 
 
 def pull_names(reference: Reference, registries: Sequence[RegistrySettings]) -> tuple[str, ...]:

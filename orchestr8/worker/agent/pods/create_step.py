@@ -6,7 +6,7 @@ intervals.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -20,7 +20,6 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing, environment, service_links
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
-from orchestr8.worker.agent.images.registries import RegistryLogin, registry_logins
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision
 from orchestr8.worker.agent.pods.container_spec import container_spec, devices_of
@@ -195,19 +194,21 @@ class ImageStep:
         self._event = tell
         self._show = show
 
-    async def ensure(self, pod: Pod, step: decision.EnsureImage) -> ObservedChange:
+    async def ensure(self, pod: Pod, step: decision.EnsureImage, observed: ObservedPod) -> ObservedChange:
         name = step.container
+        before = observed.latest(name)
+        had_it = before is not None and before.labels.get(LABEL_IMAGE) == step.image
         for image, policy in ((step.image, step.policy), *step.volumes):
-            if (problem := await self._ensure(pod, name, image, policy)) is not None:
+            if (problem := await self._ensure(pod, name, image, policy, had_it)) is not None:
                 return problem
         return lambda now: msgspec.structs.replace(
             now.with_problem(name, None), images=now.images | {name}, pulls=_without(now.pulls, name)
         )
 
-    async def _ensure(self, pod: Pod, name: str, image: str, policy: str) -> ObservedChange | None:
+    async def _ensure(self, pod: Pod, name: str, image: str, policy: str, had_it: bool) -> ObservedChange | None:
         """Bring one image to the node. Return the problem, or None when the image is here now."""
         try:
-            if await self._images.ensure(image, policy) == "here":
+            if await self._images.ensure(image, policy, self._secrets(pod), had_it=had_it) == "here":
                 message = f'Container image "{image}" already present on machine'
             else:
                 message = await self._pull(pod, name, image, policy)
@@ -243,25 +244,30 @@ class ImageStep:
                 tell_at = now + 2 * (now - began)
                 self._event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
 
-        pulled = await self._images.pull(image, policy, self._secrets(pod, name), tell)
+        secrets = self._secrets(pod)
+        self._tell_missing(pod, name, secrets)
+        pulled = await self._images.pull(image, policy, secrets, tell)
         took = clock.monotonic_seconds() - began
         return (
             f'Successfully pulled image "{image}" in {pulled.seconds:.3f}s ({took:.3f}s including waiting).'
             f" Image size: {pulled.image.size_bytes} bytes."
         )
 
-    def _secrets(self, pod: Pod, container: str) -> tuple[RegistryLogin, ...]:
-        names = [each.name for each in pod.spec.image_pull_secrets if each.name]
-        assignments = self._assignments()
-        secrets: dict[str, Secret | None] = {name: assignments.secret(pod.metadata.namespace, name) for name in names}
-        missing = [name for name, secret in secrets.items() if secret is None]
+    def _secrets(self, pod: Pod) -> list[Secret]:
+        """Return the pod's pull secrets that exist."""
+        find = self._assignments().secret
+        found = (find(pod.metadata.namespace, each.name) for each in pod.spec.image_pull_secrets if each.name)
+        return [secret for secret in found if secret is not None]
+
+    def _tell_missing(self, pod: Pod, container: str, secrets: Sequence[Secret]) -> None:
+        found = {secret.metadata.name for secret in secrets}
+        missing = [each.name for each in pod.spec.image_pull_secrets if each.name and each.name not in found]
         if missing:
             message = (
                 f"Unable to retrieve some image pull secrets ({', '.join(missing)});"
                 " attempting to pull the image may not succeed."
             )
             self._event(pod, "Warning", "FailedToRetrieveImagePullSecret", message, container)
-        return registry_logins(secret for secret in secrets.values() if secret is not None)
 
     def _problem(self, name: str, image: str, reason: str, message: str) -> ObservedChange:
         seconds = self._clock.monotonic_seconds()

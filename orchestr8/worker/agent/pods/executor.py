@@ -90,7 +90,7 @@ class StepExecutor:
             case decision.RemovePod():
                 return await self._pod.remove(observed)
             case decision.EnsureImage():
-                return await self._images.ensure(pod, step)
+                return await self._images.ensure(pod, step, observed)
             case decision.CreateContainer():
                 return await self._creation.create(pod, step, observed)
             case decision.ReadMessage():

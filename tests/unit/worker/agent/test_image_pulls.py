@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -93,6 +94,57 @@ async def test_the_cache_gives_a_pod_without_the_secret_nothing_when_its_policy_
         await w.cluster.until(lambda: w.cluster.waiting("uid-without") == "ImagePullBackOff")
         assert "unauthorized" in message(w, "uid-without")
         assert not await w.containers("uid-without")
+
+
+async def test_what_a_pull_secret_brought_is_only_for_pods_with_one_also_after_a_restart(
+    autojump_clock: MockClock,
+) -> None:
+    async with world() as w:
+        w.runtime.images.logins[WEB] = ANN
+        w.cluster.put(pull_secret())
+        w.cluster.put(web("with", secret="login"))
+        w.cluster.put(web("meanwhile"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-with") and "images" in w.host.saved)
+        await w.kill_agent()
+        await w.start_agent()
+        for name, policy, secret in (
+            ("without", "IfNotPresent", ""),
+            ("never", "Never", ""),
+            ("same", "Never", "login"),
+        ):
+            w.cluster.put(web(name, policy=policy, secret=secret))
+        await w.cluster.until(lambda: w.cluster.ready("uid-same"))
+        await w.cluster.until(lambda: w.cluster.waiting("uid-never") == "ErrImageNeverPull")
+        await w.cluster.until(lambda: w.cluster.waiting("uid-without") == "ImagePullBackOff")
+        assert not [name for name in ("without", "never", "meanwhile") if await w.containers(f"uid-{name}")]
+        assert w.runtime.images.pulled.count((WEB, ANN)) == 1
+
+
+async def test_a_pod_goes_on_with_its_private_image_when_its_secret_is_gone(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.runtime.images.logins[WEB] = ANN
+        w.cluster.put(pull_secret())
+        w.cluster.put(web("with", secret="login"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-with") and "images" in w.host.saved)
+        w.cluster.remove(pull_secret())
+        await w.kill_agent()
+        await w.start_agent()
+        (running,) = await w.running("uid-with")
+        await w.runtime.stop_container(running.id, 0)
+        await w.cluster.until(lambda: w.cluster.restarts("uid-with") == 1)
+        assert w.runtime.images.pulled == [(WEB, ANN)]
+
+
+@pytest.mark.parametrize("here_before", [False, True])
+async def test_a_public_image_is_everybodys_whoever_pulled_it(here_before: bool, autojump_clock: MockClock) -> None:
+    async with world() as w:
+        if here_before:
+            w.runtime.images.add(WEB)
+        w.cluster.put(pull_secret())
+        for name, policy, secret in (("a", "Always", "login"), ("b", "IfNotPresent", ""), ("c", "Never", "")):
+            w.cluster.put(web(name, policy=policy, secret=secret))
+            await w.cluster.until(partial(w.cluster.ready, f"uid-{name}"))
+        assert w.runtime.images.pulled == [(WEB, ANN)] + ([] if here_before else [(WEB, None)])
 
 
 async def test_credentials_of_pull_secrets_are_not_saved_on_the_nodes_disk(autojump_clock: MockClock) -> None:

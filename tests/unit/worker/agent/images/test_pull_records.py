@@ -84,3 +84,14 @@ def test_an_image_counts_as_used_until_it_is_seen_unused() -> None:
 def test_an_image_that_is_gone_is_forgotten_and_an_unreadable_file_forgets_all() -> None:
     assert pulled("a").after_listing([], 1.0).images == {}
     assert pull_records.load(b"{") == pull_records.load(None) == PullRecords()
+
+
+def test_a_private_image_is_not_had_by_its_digest_under_another_name_and_its_record_goes_with_it() -> None:
+    both = Image(id="1", names=("r.lab/private:1", "r.lab/public:1"), size_bytes=1)
+    records = PullRecords().opened_by(both, "r.lab/private", ["login"], 10.0)
+    admitted = [
+        name for name in ("private", "public", "pub", "other") if records.admits(both, f"r.lab/{name}", ["own"])
+    ]
+    assert admitted == ["public"] and records.admits(both, "r.lab/private", ["own", "login"])
+    assert records.after_listing([], 9.0) == records, "that listing began before the pull ended"
+    assert records.after_listing([], 11.0) == PullRecords()
