@@ -100,7 +100,7 @@ def event_write(
         last_timestamp=moment,
         source=EventSource(component=component, host=host or None),
         reporting_component=component,
-        reporting_instance=host or None,
+        reporting_instance=host,
     )
     return TransactionStep((Compare(key, ABSENT),), (Put(key, codec.encode(event)),))
 

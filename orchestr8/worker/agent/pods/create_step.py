@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from orchestr8.api.cluster.extended_resources import device_resources
 from orchestr8.api.cluster.security_settings import container_defaults
 from orchestr8.api.config import Secret
 from orchestr8.api.images.names import InvalidImageName, complete, parse
@@ -75,10 +76,13 @@ class CreateStep:
                 *await container_steps.message_mount(self._context.host, pod, container, step.attempt),
             ]
             image = await self._node.images.look(container.image or "")
+            own_node = self._context.assignments().node(self._context.settings.node_name)
+            # Other extended resources are only numbers that somebody has written into the node's capacity.
+            devices = device_resources(own_node).union(self._node.devices.capacity())
             held = self._node.devices.take(
                 pod.metadata.uid,
                 container.name,
-                devices_of(container),
+                {name: count for name, count in devices_of(container).items() if name in devices},
                 instead_of=container_order.finished_init_containers(pod, observed),
             )
             settings = self._context.assignments().settings().spec

@@ -29,7 +29,7 @@ from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.runtime.base import LABEL_POD_IP, RuntimeFailed, RuntimeUnavailable, Sandbox
 
 OLD_PODS_SECONDS = 30.0  # new pods wait at most so long for the end of pods that are no longer assigned
-_FOLLOWED = ("ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume")
+_FOLLOWED = ("ClusterTrustBundle", "ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume")
 LOOK_SECONDS = 5.0  # how often resizes and waiting pods are tried again
 _RETRY_SECONDS = 1.0
 
@@ -246,5 +246,7 @@ def _changed_namespaces(before: Assignments, after: Assignments) -> set[str]:
         return set()
     names = {name for name in (*before.objects, *after.objects) if name[0] in _FOLLOWED}
     changed = [name for name in names if before.objects.get(name) != after.objects.get(name)]
+    if any(name[0] == "ClusterTrustBundle" for name in changed):  # pods of any namespace can mount it
+        return {pod.metadata.namespace for pod in after.pods().values()}
     claimed = [volume.spec.claim_ref for name in changed if (volume := after.volume(name[2])) and not name[1]]
     return {name[1] for name in changed} | {claim.namespace or "" for claim in claimed if claim is not None}
