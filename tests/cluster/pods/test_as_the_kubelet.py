@@ -22,7 +22,11 @@ def test_a_collector_that_mounts_only_var_log_reads_every_container(cluster: Clu
     container_id = talker["status"]["containerStatuses"][0]["containerID"].partition("://")[2]
     link = f"/var/log/containers/talker_{here.name}_main-{container_id}.log"
     folder = f"/var/log/pods/{here.name}_talker_{talker['metadata']['uid']}"
-    until("both lines are written", lambda: "failed" in cluster.kubectl("logs", "-n", here.name, "talker"))
+    until(
+        "both lines are written",
+        lambda: cluster.kubectl("logs", "-n", here.name, "talker"),
+        holds=lambda log: len(log.split()) == 2,
+    )
 
     mounts = [{"name": "logs", "mountPath": "/var/log", "readOnly": True}]
     volumes = [{"name": "logs", "hostPath": {"path": "/var/log"}}]
@@ -39,7 +43,11 @@ def test_a_collector_that_mounts_only_var_log_reads_every_container(cluster: Clu
     assert not Path(folder).exists(), "the host's /var/log is not the machine's"
 
     here.delete("Pod", "talker")
-    until("its logs are gone", lambda: not host.run(["find", "/var/log/", "-name", "*talker_*"]).stdout)
+    until(
+        "its logs are gone",
+        lambda: host.run(["find", "/var/log/", "-name", "*talker_*"], check=False).stdout,
+        holds=lambda found: not found,
+    )
 
 
 def test_events_come_from_the_scheduler_and_the_kubelet_by_their_names(here: Space) -> None:

@@ -462,6 +462,7 @@ def test_files_come_change_and_go_with_their_objects(cluster: Cluster, here: Spa
         for part, text in (("labels", 'app="follows" new="yes"'), ("annotations", 'new="yes"'))
     }
     until("the files say what the objects say", seen, holds=lambda contents: contents == wanted, seconds=60)
+    assert inside(cluster, here, "follows", "cd /v; find *-going -name data-1") == "", "not even a link is left"
     ended(here, "follows")
 
 
