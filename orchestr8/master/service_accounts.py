@@ -17,6 +17,7 @@ from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec,
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.config import Secret, ServiceAccount
 from orchestr8.api.meta import Object
+from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.pods.token_volume import with_token_volume
 from orchestr8.clock import Clock, to_seconds
@@ -217,6 +218,8 @@ class NodeTokenService:
         pod = view.get(Pod, request.namespace, request.name)
         if pod is None or pod.metadata.uid != request.uid or pod.spec.node_name != node:
             raise Forbidden(f"no pod {request.namespace}/{request.name} with uid {request.uid} is bound to node {node}")
+        if mirrored_uid(pod):  # a node makes these itself, in any namespace
+            raise Forbidden(f"pod {request.namespace}/{request.name} mirrors a static pod, which has no account")
         name = pod.spec.service_account_name or "default"
         account = view.get(ServiceAccount, request.namespace, name)
         if account is None:

@@ -246,7 +246,8 @@ def _event_time(event: Object) -> str | None:
 def _events(cluster: Cluster, item: ResourceRef, document: Object) -> list[Object]:
     """Return the object's events, oldest first; none for somebody who may not read events."""
     fields = f"involvedObject.name={item.name},involvedObject.kind={item.resource.kind}"
-    uid = document["metadata"].get("uid")
+    annotations = document["metadata"].get("annotations") or {}
+    uid = annotations.get("kubernetes.io/config.mirror") or document["metadata"].get("uid")  # a static pod has its own
     if uid and item.resource.kind != "Node":
         fields += f",involvedObject.uid={uid}"
     namespace = document["metadata"].get("namespace")
