@@ -106,7 +106,9 @@ def run(
         return
     item = ResourceRef(cluster.find("pods"), pod["metadata"]["name"])
     try:
-        code = _attach_and_wait(cluster, pod, options["with_stdin"], options["tty"], wait_seconds)
+        code = _attach_and_wait(
+            cluster, pod, options["with_stdin"], options["tty"], wait_seconds, options["leave_stdin_open"]
+        )
     finally:
         if is_removed:
             cluster.api.request("DELETE", cluster.path(item))
@@ -143,8 +145,10 @@ def pod_for(name: str, **options: Any) -> Document:
     }
 
 
-def _attach_and_wait(cluster: Cluster, pod: Document, with_stdin: bool, tty: bool, wait_seconds: float) -> int:
-    """Join the container until it ends. Return its exit code, or 0 if it is restarted."""
+def _attach_and_wait(
+    cluster: Cluster, pod: Document, with_stdin: bool, tty: bool, wait_seconds: float, leaves_open: bool
+) -> int:
+    """Join the container until it ends. Return its exit code, or 0 if it is restarted or left running."""
     name, container = pod["metadata"]["name"], pod["spec"]["containers"][0]["name"]
     pod, ended = wait_started(cluster, name, container, wait_seconds)
     if ended is not None or not with_stdin:
@@ -154,7 +158,7 @@ def _attach_and_wait(cluster: Cluster, pod: Document, with_stdin: bool, tty: boo
             attach_to(cluster, pod, container, with_stdin=with_stdin, tty=tty)
         except Orchestr8Error:  # the container has ended meanwhile
             _print(cluster, name, container)
-    if pod["spec"]["restartPolicy"] == "Always":
+    if leaves_open or pod["spec"]["restartPolicy"] == "Always":
         return 0
     return wait_exit_code(cluster, name, container, _END_SECONDS)
 
