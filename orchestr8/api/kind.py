@@ -61,8 +61,7 @@ class Kind(msgspec.Struct, frozen=True, kw_only=True):
 
     ``level`` is the feature level from which on masters know the kind. ``generation`` says whether changes of the spec
     are counted in metadata.generation. ``listed_as`` is the kind of a list when that is not the kind's name and List.
-    Objects of a ``computed`` kind are made when somebody asks for them. A kind that is served in a second form names
-    the model that its objects are ``stored_as``, or their ``conversion``.
+    A kind that is served in a second form names the model that its objects are ``stored_as``, or their ``conversion``.
 
     ``defaults`` fills in what a client left out, and ``carry_over`` what the server assigned before and a replacement
     leaves out. ``validate`` checks every object, ``validate_new`` only new ones, ``validate_update`` an object given
@@ -84,7 +83,6 @@ class Kind(msgspec.Struct, frozen=True, kw_only=True):
     level: int = 1
     generation: bool = False
     listed_as: str = ""
-    computed: bool = False
     stored_as: type[Object] | None = None
     conversion: Conversion | None = None
 
@@ -128,7 +126,7 @@ class Kind(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def stored(self) -> bool:
         """Return whether objects of the kind are stored. Reviews and metrics are only asked for."""
-        return "get" in self.verbs and "create" in self.verbs and not self.computed
+        return "get" in self.verbs and "create" in self.verbs
 
     def subresource(self, name: str) -> Subresource | None:
         return next((each for each in self.subresources if each.name == name), None)
