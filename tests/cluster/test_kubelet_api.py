@@ -110,14 +110,9 @@ def test_masters_pass_requests_on_to_the_node(cluster: Cluster, here: Space) -> 
     assert summary["node"]["nodeName"] == "w1" and summary["node"]["fs"]["capacityBytes"] > 0
     assert busy["containers"][0]["cpu"]["usageCoreNanoSeconds"] > 0 and busy["network"]["name"] == "eth0"
     assert {"name": "data", "namespace": here.name} in [each.get("pvcRef") for each in busy["volume"]]
-    host = cluster.lab["w1"]
-    host.run(["mount", "-t", "tmpfs", "tmpfs", "/var/log"])  # only in this host's view
-    try:
-        host.write("/var/log/web/a <b>.log", "line\n" * 30_000)
-        assert "a &lt;b&gt;.log</a>" in cluster.kubectl("get", "--raw", f"{proxy}/logs/web/")
-        assert cluster.kubectl("get", "--raw", f"{proxy}/logs/web/a%20%3Cb%3E.log").count("line") == 30_000
-    finally:
-        host.run(["umount", "--lazy", "/var/log"])
+    cluster.lab["w1"].write("/var/log/web/a <b>.log", "line\n" * 30_000)
+    assert "a &lt;b&gt;.log</a>" in cluster.kubectl("get", "--raw", f"{proxy}/logs/web/")
+    assert cluster.kubectl("get", "--raw", f"{proxy}/logs/web/a%20%3Cb%3E.log").count("line") == 30_000
     assert cluster.kubectl("get", "--raw", f"{proxy}/healthz").strip() == "ok"
 
 

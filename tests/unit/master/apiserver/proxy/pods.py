@@ -56,7 +56,7 @@ class Pods:
         self.opened: list[tuple[str, str, dict[str, Any]]] = []
         self.open_now = 0
         self._nursery = nursery
-        self.tls = _server_side()
+        self.tls = server_tls()
 
     @asynccontextmanager
     async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[_Forwarded]:
@@ -98,7 +98,7 @@ class _Forwarded:
         return bytes(data)
 
 
-def _server_side() -> ssl.SSLContext:
+def server_tls() -> ssl.SSLContext:
     now = dt.datetime.now(dt.UTC)
     authority, key = ca.create(now), ca.new_key()  # nobody knows it
     certificate = certificates.issue(authority, key.public_key(), certificates.master("pod", ("pod",)), now)
