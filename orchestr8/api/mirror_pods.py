@@ -1,4 +1,4 @@
-"""Recognise mirror pods, by which the API shows the static pods that nodes run from files of their own.
+"""Check static pods, which nodes run from files of their own, and recognise the mirror pods that show them in the API.
 
 A static pod's uid is a hash of its file. Its mirror has a uid of its own, and names that hash in an annotation.
 Source: Kubernetes, "Create static Pods".
@@ -6,12 +6,48 @@ Source: Kubernetes, "Create static Pods".
 
 from __future__ import annotations
 
-from orchestr8.api.pods.pod import Pod
+from collections.abc import Iterator
+
+from orchestr8.api.pods.pod import Pod, PodSpec
+from orchestr8.api.pods.volumes import VolumeProjection
+from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.validation import validate_create
 
 MIRROR = "kubernetes.io/config.mirror"
+STATIC_PODS_MAX = 32  # of one node
 
 
 def mirrored_uid(pod: Pod) -> str:
     """Return the uid of the static pod that this pod mirrors, or "" for any other pod."""
     uid = pod.metadata.annotations.get(MIRROR, "")
     return uid if uid and any(owner.kind == "Node" for owner in pod.metadata.owner_references) else ""
+
+
+def static_pod_problem(pod: Pod) -> str:
+    """Return the first field of a pod with defaults that a static pod may not have, and why; or ""."""
+    for cause in (*validate_create(pod), *find_unsupported(pod)[1]):
+        return f"{cause.field}: {cause.message}"
+    field = next(_references(pod.spec), "")
+    return field and f"{field}: a static pod may not refer to objects of the API; use a hostPath, or a DaemonSet"
+
+
+def _references(spec: PodSpec) -> Iterator[str]:
+    """Yield the fields that name other objects. Its node would be given those, by its own word."""
+    named = {
+        "serviceAccountName": spec.service_account_name,
+        "imagePullSecrets": spec.image_pull_secrets,
+        "resourceClaims": spec.resource_claims,
+    }
+    yield from (f"spec.{field}" for field, value in named.items() if value)
+    for index, volume in enumerate(spec.volumes):
+        sources = volume.projected.sources if volume.projected is not None else ()
+        own = (volume.empty_dir, volume.host_path, volume.downward_api, volume.image, volume.nfs, volume.projected)
+        others = (each != VolumeProjection(downward_api=each.downward_api) for each in sources)
+        if all(each is None for each in own) or any(others):
+            yield f"spec.volumes[{index}]"
+    for container in spec.all_containers:
+        if container.env_from:
+            yield f"envFrom of container {container.name}"
+        for variable in container.env:
+            if (source := variable.value_from) and (source.secret_key_ref or source.config_map_key_ref):
+                yield f"env[{variable.name}] of container {container.name}"

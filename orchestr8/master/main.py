@@ -46,6 +46,7 @@ from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
 from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.host_probes import HostProber, Ping
+from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.scheduler.loop import run_scheduler
@@ -207,6 +208,7 @@ async def serve_master(
             offered.include(context.encryption.service(me))
         offered.include(NodeTokenService(store, authority, context.clock, context.names).service)
         offered.include(PodCertificateService(store, context.clock, context.names).service)
+        offered.include(mirror_pod_service(store, context.clock, context.names))
         deps = _api_deps(settings, context, authority, store, masters, nodes, clocks, backups)
         offered.include(kubelet_access_service(deps))
         async with trio.open_nursery() as nursery:

@@ -66,6 +66,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                     labels=worker.labels,
                     taints=worker.taints,
                     kubelet_port=worker.kubelet_port,
+                    static_pod_dir=worker.static_pod_dir,
                     max_pods=worker.max_pods,
                     reserved_cpu_millis=worker.reserved_cpu_millis,
                     reserved_memory_bytes=worker.reserved_memory_bytes,

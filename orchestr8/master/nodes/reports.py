@@ -2,7 +2,7 @@
 
 A node may report only on pods that are bound to it, by uid: a report about a pod that was replaced under the same name
 is about something that is gone. A finished pod never runs again, so a late report cannot bring it back. A refusal is an
-answer, not an error: one bad report does not hold up the rest of the batch.
+answer, not an error: one bad report does not hold up the rest of the batch. A mirror pod goes by its static pod's uid.
 
 A node removes a volume's folder when the volume is deleted and no claim has it, or when the volume was moved to another
 node. It hears of no other volume that its pods do not use, and reports only on folders of its own.
@@ -20,6 +20,7 @@ from orchestr8.api import deletion
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.deletion import is_finished
 from orchestr8.api.meta import DeleteOptions, with_metadata, without_finalizer
+from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import volume as storage
@@ -129,7 +130,7 @@ def finished_pod_step(
 
 def _own_pod(view: View, node: str, key: Key, uid: str) -> Pod:
     pod = view.get(Pod, key.namespace, key.name)
-    if pod is None or pod.metadata.uid != uid:
+    if pod is None or uid != (mirrored_uid(pod) or pod.metadata.uid):
         raise NotFound(f"pod {key.namespace}/{key.name} with uid {uid} is gone")
     if pod.spec.node_name != node:
         raise Forbidden(f"pod {key.namespace}/{key.name} is not bound to node {node}")
@@ -169,7 +170,7 @@ def check_own(view: View, node: str, regarding: EventSubject) -> bool:
     if regarding.kind != "Pod":
         raise Forbidden(f"node {node} may only report events about itself and its pods, not about {regarding.kind}")
     pod = view.get(Pod, regarding.namespace, regarding.name)
-    if pod is None or pod.metadata.uid != regarding.uid:
+    if pod is None or regarding.uid != (mirrored_uid(pod) or pod.metadata.uid):
         return False
     if pod.spec.node_name != node:
         raise Forbidden(f"pod {regarding.namespace}/{regarding.name} is not bound to node {node}")

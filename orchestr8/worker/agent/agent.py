@@ -3,7 +3,7 @@
 Its parts know only those below them (pyproject.toml has the order):
 
     masters/       sessions with the masters: registration, heartbeats, assignments in, statuses out
-    node/          the node's own network, Services, network policies, capacity, status, shutdown; the kubelet's API
+    node/          the node's own network, Services, network policies, status, shutdown, static pods; the kubelet's API
     eviction/      what happens when the host runs short of something
     pods/          one task for each pod: sync.py decides, executor.py executes, status.py reports
     images/        images: pulled, loaded by hand, removed
@@ -24,6 +24,7 @@ from typing import Any
 
 import trio
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
@@ -52,6 +53,7 @@ from orchestr8.worker.agent.node.network import NodeNetwork
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
 from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.shutdown import Shutdown
+from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
 from orchestr8.worker.agent.node.status import NodeStatusManager
 from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.outbox import Outbox
@@ -118,6 +120,8 @@ async def run_on(
         for task in tasks.values():
             task.update(task.pod)
 
+    static_pods = StaticPods(context, connection)
+    store.use_static(await static_pods.read() or {})  # before anything that runs here is taken for a stray
     addresses, gate, devices = (
         Addresses(on_change=services_due.set),
         PolicyGate(),
@@ -162,7 +166,7 @@ async def run_on(
         node_ips=network.node_ips,
         allocatable=offered,
     )
-    usage = UsageReporter(host, runtime, outbox, clock)
+    usage = UsageReporter(host, runtime, outbox, clock, lambda uid: assignments().api_uid(uid))
     kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, _LOG_DIR)
     kubelet_server = KubeletServer(kubelet_paths, connection, clock)
     await image_keeper.load_records()
@@ -193,6 +197,12 @@ async def run_on(
             names.update(_known(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
             pods.reconcile(before=before, confirmed=confirmed)
             folders.changed()
+            static_pods.changed.set()
+
+        def use_static(static: Mapping[str, Pod]) -> None:
+            before = assignments()
+            store.use_static(static)
+            set_changed(before, confirmed=False)
 
         def deliver(message: Mapping[str, Any]) -> None:
             before = assignments()
@@ -208,7 +218,7 @@ async def run_on(
             kubelet_server.session_began.set()
 
         set_changed(assignments(), confirmed=False)
-        service = pod_stream_service(runtime, pod_network, tasks, clock)
+        service = pod_stream_service(runtime, pod_network, TasksByApiUid(tasks, assignments), clock)
         service.include(VolumeTransferService(host.volumes, assignments).service)
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, loader.received))
@@ -242,6 +252,8 @@ async def run_on(
         nursery.start_soon(rotate_logs_periodically, runtime, assignments)
         nursery.start_soon(store.save_changes)
         nursery.start_soon(folders.run)
+        nursery.start_soon(static_pods.follow, use_static)
+        nursery.start_soon(static_pods.keep_mirrors)
         nursery.start_soon(tokens.run, tasks)
         nursery.start_soon(runtime_events.follow_events, runtime, tasks)
         nursery.start_soon(runtime_events.list_periodically, runtime, clock, tasks, pods.handle_unknown_sandbox)

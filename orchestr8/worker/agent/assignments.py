@@ -19,6 +19,7 @@ from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
 from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.network.policy import NetworkPolicy, PeerSet
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
@@ -68,12 +69,14 @@ _NAMED = msgspec.json.Decoder(_Named)
 
 class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     """Holds one set of assignments. ``pending`` has the parts of a whole set whose last part has not come yet.
-    ``undecodable`` has the objects of the last message that this version does not understand, with the reason."""
+    ``undecodable`` has the objects of the last message that this version does not understand, with the reason.
+    ``static`` has the pods of the node's own files by uid, which are neither from a master nor saved."""
 
     revision: int = 0
     objects: Mapping[ObjectKey, Object] = {}
     pending: Mapping[ObjectKey, Object] | None = None
     undecodable: Mapping[ObjectKey, str] = {}
+    static: Mapping[str, Pod] = {}
 
     def accept(self, message: Mapping[str, Any]) -> Assignments:
         """Return the assignments after one message of the stream.
@@ -101,7 +104,8 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
             base.pop((kind, namespace, name), None)
         if message.get("more"):
             return msgspec.structs.replace(self, pending=base, undecodable=unread)
-        return Assignments(revision=int(message.get("revision") or 0), objects=base, undecodable=unread)
+        revision = int(message.get("revision") or 0)
+        return Assignments(revision=revision, objects=base, undecodable=unread, static=self.static)
 
     def _before(self, kind: str, data: bytes) -> tuple[ObjectKey, Object | None]:
         """Return the name of an object of which no more can be read, and its version known before."""
@@ -126,8 +130,32 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     # -- reading ------------------------------------------------------------------------------------------
 
     def pods(self) -> dict[str, Pod]:
-        """Return the pods by their uid."""
-        return {obj.metadata.uid: obj for obj in self.objects.values() if isinstance(obj, Pod)}
+        """Return the pods to run by their uid: static ones in place of their mirrors, with the status of those."""
+        pods = {
+            obj.metadata.uid: obj for obj in self.objects.values() if isinstance(obj, Pod) and not mirrored_uid(obj)
+        }
+        for uid, pod in self.static.items():
+            mirror = self.mirror_of(uid)
+            stays = mirror is not None and mirror.metadata.deletion_timestamp is None
+            pods[uid] = msgspec.structs.replace(pod, status=mirror.status) if mirror and stays else pod
+        return pods
+
+    def mirror_of(self, uid: str) -> Pod | None:
+        """Return the mirror of the static pod with this uid; None without one, and for any other pod."""
+        pod = self.static.get(uid)
+        mirror = pod and self.objects.get(("Pod", pod.metadata.namespace, pod.metadata.name))
+        return mirror if isinstance(mirror, Pod) and mirrored_uid(mirror) == uid else None
+
+    def api_uid(self, uid: str) -> str:
+        """Return the uid by which the API knows a pod of this node."""
+        mirror = self.mirror_of(uid)
+        return uid if mirror is None else mirror.metadata.uid
+
+    def has_all_mirrors(self) -> bool:
+        """Return whether each static pod has a mirror that is not being deleted, and there is no other mirror."""
+        mirrors = [obj for obj in self.objects.values() if isinstance(obj, Pod) and mirrored_uid(obj)]
+        kept = all(each.metadata.deletion_timestamp is None for each in mirrors)
+        return kept and sorted(map(mirrored_uid, mirrors)) == sorted(self.static)
 
     def nodes(self) -> list[Node]:
         return [obj for obj in self.objects.values() if isinstance(obj, Node)]
@@ -265,6 +293,9 @@ class AssignmentStore:
         if self._assignments.pending is None:
             self._unsaved.set()
         return self._assignments.pending is None
+
+    def use_static(self, pods: Mapping[str, Pod]) -> None:
+        self._assignments = msgspec.structs.replace(self._assignments, static=pods)
 
     def remember_end(self, pod: PodName, status: PodStatus) -> None:
         """Keep how a pod has ended: a restart must not start it again, though no master may know of it yet."""

@@ -38,7 +38,7 @@ class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
     ``taints`` are written ``key=value:Effect`` or ``key:Effect`` and set when the node registers for the first time.
     ``devices`` maps resources to patterns of device files, as pods/devices.py reads them. ``seccomp_dir`` is the folder
     with the profiles of pods (``localhostProfile``). ``service_cidr`` is used until a master tells the cluster's own.
-    ``kubelet_port`` is where the kubelet's API is served; 0: nowhere.
+    ``kubelet_port`` is where the kubelet's API is served; 0: nowhere. ``static_pod_dir`` has files of pods; "": none.
     """
 
     node_name: str
@@ -48,6 +48,7 @@ class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, str] = {}
     taints: tuple[str, ...] = ()
     kubelet_port: int = 0
+    static_pod_dir: str = ""
     max_pods: int = limits.PODS_PER_NODE
     reserved_cpu_millis: int | None = None
     reserved_memory_bytes: int | None = None

@@ -5,7 +5,7 @@ Amounts of CPU are the difference of two samples; a container that came in betwe
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import msgspec
@@ -57,10 +57,13 @@ def _rate(before: int, after: int, window_seconds: float) -> int:
 class UsageReporter:
     """Samples and reports usage. What cannot be sent at the moment is dropped, since there is soon something newer.
 
-    ``latest`` is the last report, or None.
+    ``latest`` is the last report, or None. ``api_uid`` turns a pod's uid on this node into the one that masters know.
     """
 
-    def __init__(self, host: Host, runtime: Runtime, outbox: Outbox, clock: Clock) -> None:
+    def __init__(
+        self, host: Host, runtime: Runtime, outbox: Outbox, clock: Clock, api_uid: Callable[[str], str]
+    ) -> None:
+        self._api_uid = api_uid
         self.latest: Mapping[str, Any] | None = None
         self._host = host
         self._runtime = runtime
@@ -79,7 +82,8 @@ class UsageReporter:
                 )
                 if before is not None and fresh:
                     self.latest = report(before, sample)
-                    self._outbox.usage(self.latest)
+                    pods = [[self._api_uid(uid), containers] for uid, containers in self.latest["pods"]]
+                    self._outbox.usage({**self.latest, "pods": pods})
                     pause_seconds = limits.USAGE_SECONDS
                 before = sample
             await trio.sleep(pause_seconds)

@@ -1,0 +1,116 @@
+"""Keep a mirror pod for each static pod of a node, as the node asks for.
+
+    node.mirror_pods   {pods: [JSON of a static Pod]}   -> {refused: [words]}
+
+A node may only mirror what gives it no further rights: a pod bound to itself, that refers to no other object and that
+its namespace's pod security allows. Source: Kubernetes, "Create static Pods" and "NodeRestriction".
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+import msgspec
+
+from orchestr8.api import codec, deletion
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.config import Namespace
+from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.meta import DeleteOptions, ObjectMeta, OwnerReference, with_metadata
+from orchestr8.api.mirror_pods import MIRROR, STATIC_PODS_MAX, mirrored_uid, static_pod_problem
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.status import PodStatus
+from orchestr8.clock import Clock, to_seconds
+from orchestr8.errors import NotFound
+from orchestr8.master import pod_admission
+from orchestr8.master.batches import TransactionStep, key_of, put, transaction, unchanged
+from orchestr8.master.nodes.sessions import node_name
+from orchestr8.master.protocols import NodeStore
+from orchestr8.names import NameGenerator
+from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key
+from orchestr8.store.view import View
+
+
+class _Params(msgspec.Struct, frozen=True):
+    pods: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=STATIC_PODS_MAX)]
+
+
+def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> RpcService:
+    """Return the method. It raises Conflict when a write was overtaken; the node asks until its mirrors are right."""
+
+    async def mirror(peer: RpcPeer, params: Any) -> dict[str, Any]:
+        static = [codec.decode("Pod", data) for data in msgspec.convert(params, _Params).pods]
+        await store.read_barrier()
+        view = store.view()
+        node = view.get(Node, "", node_name(peer))
+        if node is None:
+            raise NotFound(f"node {node_name(peer)} is not registered: register first")
+        steps, refused = decide(view, node, static, clock.now(), names)
+        for step in steps:
+            await store.propose(transaction(names.uid(), [step]))
+        return {"refused": refused}
+
+    return RpcService({"node.mirror_pods": mirror}, roles=(NODES,))
+
+
+def decide(
+    view: View, node: Node, static: Sequence[Pod], now: dt.datetime, names: NameGenerator
+) -> tuple[list[TransactionStep], list[str]]:
+    """Return the writes for the mirrors of all static pods of a node, and in words which pods get none.
+
+    An outdated or deleted mirror is only removed; the node hears of that and asks again. A new one does not pass
+    ``pod_admission.apply_admission``, which would give it an account with its token and pull secrets.
+    """
+    wanted = {key_of(pod): pod for pod in static}
+    steps, refused = [], []
+    for pod in view.pods_on(node.metadata.name):
+        if uid := mirrored_uid(pod):
+            own = wanted.pop(key_of(pod), None)
+            if own is None or own.metadata.uid != uid or pod.metadata.deletion_timestamp is not None:
+                outcome = deletion.delete(pod, DeleteOptions(grace_period_seconds=0), now)
+                if isinstance(outcome, deletion.RemoveNow):
+                    steps.append(TransactionStep((unchanged(pod),), (Delete(key_of(pod)),)))
+                elif outcome.obj != pod:  # finalizers hold it
+                    steps.append(TransactionStep((unchanged(pod),), (put(outcome.obj),)))
+    for key, pod in wanted.items():
+        mirror = _mirror(pod, node)
+        if problem := _problem(view, node, mirror):
+            refused.append(f"{key.namespace}/{key.name}: {problem}")
+        else:
+            mirror = with_metadata(mirror, uid=names.uid(), creation_timestamp=to_seconds(now), generation=1)
+            compares = (Compare(key, ABSENT), Compare(Key("Namespace", "", key.namespace), PRESENT))
+            steps.append(TransactionStep(compares, (put(pod_admission.with_priority(mirror, view)),)))
+    return steps, refused
+
+
+def _mirror(pod: Pod, node: Node) -> Pod:
+    meta, name = pod.metadata, node.metadata.name
+    owner = OwnerReference(api_version="v1", kind="Node", name=name, uid=node.metadata.uid, controller=True)
+    metadata = ObjectMeta(
+        name=meta.name,
+        namespace=meta.namespace,
+        labels=meta.labels,
+        annotations={**meta.annotations, MIRROR: meta.uid},
+        owner_references=(owner,),
+    )
+    spec = msgspec.structs.replace(pod.spec, node_name=name, priority=None)
+    return apply_defaults(Pod(metadata=metadata, spec=spec, status=PodStatus(phase="Pending")))
+
+
+def _problem(view: View, node: Node, mirror: Pod) -> str:
+    meta = mirror.metadata
+    if not mirrored_uid(mirror) or not meta.name.endswith(f"-{node.metadata.name}"):
+        return "a static pod has a uid, and its name ends with that of its node"
+    if view.stored(*key_of(mirror)) is not None:
+        return "another pod has this name"
+    namespace = view.get(Namespace, "", meta.namespace)
+    if namespace is None or namespace.metadata.deletion_timestamp is not None:
+        return f'namespace "{meta.namespace}" does not exist or is being deleted'
+    return (
+        static_pod_problem(mirror)
+        or pod_admission.class_problem(mirror.spec, view)
+        or pod_admission.security_problem(mirror.spec, meta.namespace, view, "enforce")
+    )

@@ -1,0 +1,61 @@
+"""Which files are static pods, and by what a static pod is known."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from orchestr8.worker.agent.node.static_pods import pods_of_files
+
+
+def manifest(name: str = "web", container: Any = None, **spec: Any) -> bytes:
+    containers = [{"name": "main", "image": "web:1", **(container or {})}]
+    document = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {"containers": containers, **spec},
+    }
+    return json.dumps(document).encode()
+
+
+def test_a_pod_is_known_by_what_its_file_says_and_by_its_node() -> None:
+    as_yaml = (
+        b"# ours\nkind: Pod\napiVersion: v1\nspec: {containers: [{image: 'web:1', name: main}]}\nmetadata: {name: web}"
+    )
+    ((uid, pod),) = pods_of_files({"a.json": manifest()}, "w1")[0].items()
+    assert (pod.metadata.namespace, pod.metadata.name, pod.spec.node_name) == ("default", "web-w1", "w1")
+    assert uid in pods_of_files({"b.yaml": as_yaml}, "w1")[0]
+    assert uid not in pods_of_files({"a.json": manifest()}, "w2")[0]
+    assert uid not in pods_of_files({"a.json": manifest(container={"image": "web:2"})}, "w1")[0]
+
+
+@pytest.mark.parametrize(
+    ("data", "words"),
+    [
+        (b"", "one object"),
+        (b"\xff", "no YAML"),
+        (b"a: [", "no YAML"),
+        (b"#" * 70_000, "more than"),
+        (manifest("a") + b"\n---\n" + manifest("b"), "one object"),
+        (manifest(""), "metadata.name"),
+        (manifest("web", hostNetwork=True), "an earlier file"),
+        (manifest("b", containers=[]), "spec.containers"),
+        (manifest("b", containers=7), "containers"),
+        (manifest("b", serviceAccountName="admin"), "spec.serviceAccountName"),
+        (manifest("b", {"envFrom": [{"secretRef": {"name": "s"}}]}), "envFrom"),
+        (manifest("b", {"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}]}), "env"),
+        (manifest("b", volumes=[{"name": "v", "configMap": {"name": "c"}}]), "spec.volumes"),
+        (
+            manifest("b", volumes=[{"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}]),
+            "spec",
+        ),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+def test_a_wrong_file_is_named_and_spoils_no_other(data: bytes, words: str) -> None:
+    pods, problems = pods_of_files({"a.yaml": manifest(), "b.yaml": data}, "w1")
+    assert [pod.metadata.name for pod in pods.values()] == ["web-w1"]
+    assert problems.keys() == {"b.yaml"} and words in problems["b.yaml"]
