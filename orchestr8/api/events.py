@@ -29,7 +29,7 @@ class EventSource(ApiStruct, frozen=True, kw_only=True):
 class EventSeries(ApiStruct, frozen=True, kw_only=True):
     """An EventSeries counts an event that keeps happening."""
 
-    count: Annotated[Int32 | None, about("How often it happened.")] = None
+    count: Annotated[Int32, about("How often it happened.")] = always(0)
     last_observed_time: Annotated[MicroTime | None, about("When it happened last.")] = None
 
 
@@ -48,10 +48,10 @@ class Event(Object, frozen=True, kw_only=True):
     message: Annotated[str | None, about("What happened, for people.")] = None
     reason: Annotated[str | None, about("What happened, in one word.")] = None
     related: Annotated[ObjectReference | None, about("Another object that is involved.")] = None
-    reporting_component: Annotated[str | None, about("Program that reported it.")] = None
-    reporting_instance: Annotated[str | None, about("Which instance of that program.")] = None
+    reporting_component: Annotated[str, about("Program that reported it.")] = always("")
+    reporting_instance: Annotated[str, about("Which instance of that program.")] = always("")
     series: Annotated[EventSeries | None, about("Set when it goes on happening.")] = None
-    source: Annotated[EventSource | None, about("Who reported it.")] = None
+    source: Annotated[EventSource, about("Who reported it.")] = empty(EventSource)
     type: Annotated[str | None, about("Normal or Warning.")] = None
 
 
@@ -75,11 +75,12 @@ class EventsV1Event(Event, frozen=True, kw_only=True):
         default=None, name="deprecatedLastTimestamp"
     )
     message: Annotated[str | None, about("What happened, for people.")] = msgspec.field(default=None, name="note")
-    reporting_component: Annotated[str | None, about("Program that reported it.")] = msgspec.field(
-        default=None, name="reportingController"
+    reporting_component: Annotated[str, about("Program that reported it.")] = msgspec.field(
+        default="", name="reportingController"
     )
-    source: Annotated[EventSource | None, about("Who reported it, as older programs tell it.")] = msgspec.field(
-        default=None, name="deprecatedSource"
+    reporting_instance: Annotated[str, about("Which instance of that program.")] = ""
+    source: Annotated[EventSource, about("Who reported it, as older programs tell it.")] = msgspec.field(
+        default_factory=EventSource, name="deprecatedSource"
     )
 
 
@@ -118,7 +119,7 @@ def check_new_event(errors: FieldErrors, event: EventsV1Event) -> None:
         errors.too_long("note", _NOTE_BYTES)
     errors.one_of("type", event.type, _TYPES, optional=False)
     if event.series is not None:
-        errors.at_least("series.count", event.series.count or 0, 2)
+        errors.at_least("series.count", event.series.count, 2)
         if event.series.last_observed_time is None:
             errors.required("series.lastObservedTime")
     for path, field in fields_of(EventsV1Event).items():
@@ -140,8 +141,8 @@ def _event_row(event: Event, now: dt.datetime) -> list[Cell]:
     if event.series is not None:
         last, count = event.series.last_observed_time or last, event.series.count or count
     regarding, source = event.involved_object, event.source
-    component = (source.component if source is not None else None) or event.reporting_component or ""
-    host = source.host if source is not None else event.reporting_instance
+    component = source.component or event.reporting_component
+    host = source.host or event.reporting_instance
     return [
         age(last, now),
         event.type or "",
@@ -171,7 +172,7 @@ KINDS: tuple[Kind, ...] = (
             "involvedObject.fieldPath": lambda obj: obj.involved_object.field_path,
             "reason": lambda obj: obj.reason,
             "reportingComponent": lambda obj: obj.reporting_component,
-            "source": lambda obj: obj.source.component if obj.source else obj.reporting_component,
+            "source": lambda obj: obj.source.component or obj.reporting_component,
             "type": lambda obj: obj.type,
         },
         validate=check_core_event,

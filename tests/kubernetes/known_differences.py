@@ -48,7 +48,7 @@ KNOWN = {
     "we warn when an object is made or its spec changes, not at every request": (
         r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata)"
     ),
-    "they are left out when empty": r"^Event: (reporting\w+|source) is (''|{}) in",
+    "the count of a series is always sent, as the newer group does": r"^Event: series.count is None in Kubernetes, 0",
     "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
     "a certificate has no credential-id here": r"^CertificateSigningRequest: spec.extra",
     "a missing mode means VIP": r"ipMode is 'VIP' in Kubernetes, None here",

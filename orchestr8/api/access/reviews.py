@@ -247,7 +247,7 @@ class TokenReviewStatus(ApiStruct, frozen=True, kw_only=True):
     ] = ()
     authenticated: Annotated[bool | None, about("Whether the token is good.")] = None
     error: Annotated[str | None, about("Why the token is not valid.")] = None
-    user: Annotated[UserInfo | None, about("The user whose token it is.")] = None
+    user: Annotated[UserInfo, about("The user whose token it is.")] = empty(UserInfo)
 
 
 class TokenReview(Object, frozen=True, kw_only=True):

@@ -1,0 +1,44 @@
+"""Test that what the cluster reports has every field that Kubernetes always sends: typed clients rely on them.
+
+Such a field is required by the official schemas, or has a default in the real server's. The fields of a spec get there
+by defaults and rules, which the other tests here compare.
+"""
+
+from __future__ import annotations
+
+from orchestr8.api import kinds
+from orchestr8.api.shape import fields_of, reachable
+from tests.kubernetes.yardstick import Kubernetes
+from tests.unit.api.test_official_schemas import official
+
+# Optional in the model, because the code asks whether they were reported yet; whoever writes the status sets them.
+SET_BY_THE_WRITER = {
+    "Condition.lastTransitionTime",
+    "ContainerStatus.state",
+    "HorizontalPodAutoscalerStatus.currentReplicas",
+    "NodeStatus.daemonEndpoints",
+    "NodeStatus.nodeInfo",
+    "SelfSubjectReviewStatus.userInfo",
+}
+
+
+def test_every_status_has_the_fields_that_kubernetes_always_sends(kubernetes: Kubernetes) -> None:
+    schemas = list(official().items())
+    for path in kubernetes.ask("GET", "/openapi/v3").value["paths"]:
+        if path.startswith("api") and path.endswith(("/v1", "/v2")):
+            schemas += kubernetes.ask("GET", f"/openapi/v3/{path}").value["components"]["schemas"].items()
+    always = {
+        f"{name.rpartition('.')[2]}.{field}"
+        for name, schema in schemas
+        if name.split(".")[-2] in ("v1", "v2")
+        for field, about in schema.get("properties", {}).items()
+        if "default" in about or field in schema.get("required", ())
+    }
+    optional = {
+        f"{cls.__name__}.{name}"
+        for cls in reachable(kind.cls for kind in kinds.SERVED)
+        if cls.__name__.endswith(("Status", "Condition"))
+        for name, field in fields_of(cls).items()
+        if not field.required
+    }
+    assert always & optional == SET_BY_THE_WRITER
