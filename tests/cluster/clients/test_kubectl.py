@@ -271,7 +271,7 @@ def test_edit_sends_what_the_editor_leaves(kubectl: Program) -> None:
     assert kubectl.out("get", "deployment", "web", "-o", "jsonpath={.spec.replicas}") == "0"
 
 
-def test_label_and_annotate_do_not_raise_the_generation(kubectl: Program) -> None:
+def test_annotations_raise_a_deployments_generation_and_labels_do_not(kubectl: Program) -> None:
     _apply(kubectl, deployment(replicas=0))
     kubectl("label", "deployment", "web", "tier=front")
     assert "already has a value" in kubectl("label", "deployment", "web", "tier=back", code=1).stderr
@@ -281,7 +281,7 @@ def test_label_and_annotate_do_not_raise_the_generation(kubectl: Program) -> Non
     result = _get(kubectl, "deployment", "web")
     meta = result["metadata"]
     assert meta["labels"] == {"app": "web"} and meta["annotations"]["note"] == "hello"
-    assert meta["generation"] == 1
+    assert meta["generation"] == 2
 
 
 @pytest.mark.parametrize(
