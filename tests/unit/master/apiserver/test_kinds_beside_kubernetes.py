@@ -107,6 +107,7 @@ CHANGES: dict[str, list[tuple[str, Any]]] = {
         (f"{REQUEST}.exactly", {"deviceClassName": "gpu", "allocationMode": "All", "count": 1}),
         (f"{REQUEST}.exactly.count", -1),
         (f"{REQUEST}.exactly.deviceClassName", ""),
+        (f"{REQUEST}.exactly.adminAccess", True),
         ("spec.devices.constraints.0.matchAttribute", "model"),
     ],
     "ResourceClaimTemplate": [("spec.metadata.labels.a", "c d"), ("spec.metadata.labels.a", "c")],
