@@ -60,7 +60,6 @@ _SOURCES = (
     "azureFile",
     "cephfs",
     "cinder",
-    "csi",
     "fc",
     "flexVolume",
     "flocker",
@@ -92,10 +91,7 @@ _POD = (
     UnsupportedField("evictionResponders", "warn", "evictions are not announced"),
     UnsupportedField("schedulingGroup", "warn", "pods are scheduled one by one"),
     *(UnsupportedField(f"volumes[].{source}", "refuse", "volumes of this kind are not mounted") for source in _SOURCES),
-    *(
-        UnsupportedField(f"volumes[].projected.sources[].{source}", "refuse", "pods get no certificates of their own")
-        for source in ("clusterTrustBundle", "podCertificate")
-    ),
+    UnsupportedField("volumes[].csi", "warn", "nodes call no CSI driver, so the pod will not start"),
     UnsupportedField("volumes[].emptyDir.medium", "refuse", "huge pages are not mounted", _other_than("Memory")),
     UnsupportedField(
         "volumes[].ephemeral.volumeClaimTemplate.spec.volumeMode",

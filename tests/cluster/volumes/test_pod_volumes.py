@@ -273,11 +273,11 @@ def test_a_share_is_mounted_by_the_hosts_own_helper_and_let_go_with_the_pod(clus
 
 
 def test_what_is_not_carried_out_is_refused_with_a_reason(cluster: Cluster, here: Space) -> None:
-    bundle = {"name": "v", "projected": {"sources": [{"clusterTrustBundle": {"name": "ours", "path": "ca.crt"}}]}}
-    wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [bundle]}}
+    disk = {"name": "v", "fc": {"wwids": ["1"]}}
+    wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [disk]}}
     file = cluster.lab.folder / "refused.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", **wanted}))
     output = cluster.lab.outside(
         ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"kubectl create -n {here.name} -f {file} 2>&1; true"]
     )
-    assert "spec.volumes[0].projected.sources[0].clusterTrustBundle" in output and "not supported" in output
+    assert "spec.volumes[0].fc" in output and "not supported" in output

@@ -37,12 +37,8 @@ C = "spec.containers[0]"
     ("spec", "path"),
     [
         (pod(os={"name": "windows"}), "spec.os.name"),
-        (pod(volumes=[{"name": "v", "csi": {"driver": "d"}}]), "spec.volumes[0].csi"),
+        (pod(volumes=[{"name": "v", "fc": {"lun": 1}}]), "spec.volumes[0].fc"),
         (pod(volumes=[{"name": "v", "emptyDir": {"medium": "HugePages"}}]), "spec.volumes[0].emptyDir.medium"),
-        (
-            pod(volumes=[{"name": "v", "projected": {"sources": [{"podCertificate": {"signerName": "s"}}]}}]),
-            "spec.volumes[0].projected.sources[0].podCertificate",
-        ),
         (container(volumeDevices=[{"name": "d", "devicePath": "/dev/x"}]), f"{C}.volumeDevices"),
     ],
 )

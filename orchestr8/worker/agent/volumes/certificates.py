@@ -23,9 +23,9 @@ from orchestr8.logs import get_logger
 from orchestr8.pki.pod_certificates import new_key_and_stub
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.wakeup import Wakeup
+from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.content import pem_blocks
-from orchestr8.worker.agent.volumes.plan import VolumePending
 from orchestr8.worker.agent.volumes.tokens import ConfiguredTask, ServiceAccountTokens
 
 _CALL_SECONDS = 5.0
@@ -62,7 +62,7 @@ class PodCredentials:
         self._added = Wakeup()
 
     async def for_pod(self, pod: Pod) -> dict[tuple[str, str], bytes]:
-        """Return the files of the pod's tokens and certificates, by volume and path. Raises VolumePending."""
+        """Return the files of tokens and certificates by volume and path. Raises VolumePending and ConfigMissing."""
         uid = pod.metadata.uid
         if uid not in self._certificates and (projections := certificate_projections(pod)):
             self._certificates[uid] = [
@@ -74,7 +74,7 @@ class PodCredentials:
         for each in self._certificates.get(uid, ()):
             if not each.files:
                 signer = each.projection.signer_name
-                raise VolumePending(f"the certificate of volume {each.volume!r} from {signer} {each.state}")
+                raise ConfigMissing(f"the certificate of volume {each.volume!r} from {signer} {each.state}")
             files |= {(each.volume, path): content for path, content in each.files.items()}
         return files
 
@@ -106,9 +106,7 @@ class PodCredentials:
     async def _ask(self, certificate: _Certificate) -> bool:
         """Ask for the signer's answer once, and return whether there is one."""
         projection, pod_name = certificate.projection, certificate.pod.metadata.name
-        if certificate.next_key is None:  # an RSA key takes seconds
-            certificate.next_key = await trio.to_thread.run_sync(new_key_and_stub, projection.key_type)
-        key, stub = certificate.next_key
+        key, stub = certificate.next_key = certificate.next_key or await _new_key(projection.key_type)
         try:
             state, message, chain, refresh_seconds = await self._call(certificate, stub)
         except Orchestr8Error as error:
@@ -141,3 +139,9 @@ class PodCredentials:
             answer = await connection.call("node.pod_certificate", params)
             return answer["state"], answer["message"], answer["chain"], answer["refresh_seconds"]
         raise Unavailable("the master did not answer in time")
+
+
+async def _new_key(key_type: str) -> tuple[bytes, bytes]:
+    if key_type.startswith("RSA"):  # takes seconds
+        return await trio.to_thread.run_sync(new_key_and_stub, key_type)
+    return new_key_and_stub(key_type)

@@ -7,13 +7,14 @@ comes from a ConfigMap alone. Source: Kubernetes, "Volumes", "Persistent Volumes
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from types import MappingProxyType
 from typing import Protocol
 
 import msgspec
 
 from orchestr8.api import quantity
+from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.pods import host_paths
 from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, Volume
@@ -40,6 +41,7 @@ class VolumeLookup(Lookup, Protocol):
     def claim(self, namespace: str, name: str) -> PersistentVolumeClaim | None: ...
     def volume(self, name: str) -> PersistentVolume | None: ...
     def pods(self) -> Mapping[str, Pod]: ...
+    def trust_bundles(self) -> Iterable[ClusterTrustBundle]: ...
     def settings(self) -> ClusterSettings: ...
 
 
@@ -110,7 +112,9 @@ def plan(
     """
     named = {use.volume: use for use in claims_of(pod)}
     prefixes = assignments.settings().spec.nodes.host_path_prefixes
-    context = FileContext(pod=pod, lookup=assignments, allocatable=allocatable, tokens=tokens)
+    context = FileContext(
+        pod=pod, lookup=assignments, allocatable=allocatable, tokens=tokens, trust_bundles=assignments.trust_bundles
+    )
     return [
         _claimed(pod, named[volume.name], assignments, prepared)
         if volume.name in named

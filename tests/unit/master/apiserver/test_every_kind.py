@@ -123,7 +123,7 @@ def example(kind: str, name: str = "", labels: dict[str, str] | None = None) -> 
         param("PriorityLevelConfiguration", marks=conformance("Priority and Fairness PriorityLevelConfiguration API")),
         param("VolumeAttachment", marks=conformance("VolumeAttachment, lifecycle")),
         param("VolumeAttributesClass", marks=conformance("VolumeAttributesClass, lifecycle")),
-        "ServiceCIDR",
+        param("ServiceCIDR", marks=conformance("ServiceCIDR API")),
         param("ClusterTrustBundle", marks=conformance("CRUD operations for clustertrustbundles")),
         param("DeviceClass", marks=conformance("CRUD operations for deviceclasses")),
         param("DeviceTaintRule", marks=conformance("CRUD operations for devicetaintrules")),
@@ -335,3 +335,19 @@ async def test_object_and_status_are_written_in_every_way(api: Api, kind: str, s
             assert (await _write(api, way, f"{path}/status", "status", status))["status"] == status, way
         await api.made("DELETE", path, {"preconditions": {"uid": made["metadata"]["uid"]}})
         assert (await api.call("GET", path)).status == 404
+
+
+@pytest.mark.conformance("CSIInlineVolumes should support Pods with inline volumes")
+async def test_a_pod_with_inline_csi_volumes_is_taken_with_a_warning(api: Api) -> None:
+    body, path = example("Pod"), f"{path_of('Pod')}/web"
+    sources = [{"driver": DRIVER}, {"driver": DRIVER, "fsType": "ext4", "readOnly": True}]
+    body["spec"]["volumes"] += [{"name": f"csi-{index}", "csi": source} for index, source in enumerate(sources)]
+    made = await api.call("POST", path_of("Pod"), body)
+    assert made.status == 201 and sum("the pod will not start" in warning for warning in made.warnings) == 2
+    assert (await api.call("POST", path_of("Pod"), body)).status == 409
+    assert [each["csi"] for each in (await api.made("GET", path))["spec"]["volumes"] if "csi" in each] == sources
+    assert (await api.made("GET", path_of("Pod")))["items"] == [made.value]
+    patched = await api.made("PATCH", path, {"metadata": {"annotations": {"patched": "true"}}}, content_type=MERGE)
+    assert patched["metadata"]["annotations"] == {"patched": "true"}
+    await api.made("DELETE", path)
+    assert (await api.call("GET", path)).status == 404
