@@ -38,7 +38,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     """Describe one port of a Service, all of whose addresses are translated to the same backends.
 
     ``name`` is ``namespace/service/port``, unique in its family; ``family`` is that of all its addresses, and
-    ``protocol`` is tcp or udp. An empty ``cluster_ip`` and a ``node_port`` of 0 mean that there is none. ``backends``
+    ``protocol`` is tcp, udp or sctp. An empty ``cluster_ip`` and a ``node_port`` of 0 mean none. ``backends``
     are the endpoints that this node uses, and ``local_backends`` those that are on this node. ``affinity_seconds`` is 0
     without session affinity. With ``external_local_only``, traffic from elsewhere to the node port and to external
     addresses goes to backends of this node and keeps its source; ``internal_local_only`` says the same of traffic to

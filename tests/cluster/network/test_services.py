@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import msgspec
 import pytest
 
-from orchestr8.worker.network.base import ProxyPort
-from tests.cluster.network.conftest import Nodes, Pod, answering, wait_listening
+from orchestr8.worker.network.base import Backend, ProxyPort
+from tests.cluster.lab import HostProcess
+from tests.cluster.network.conftest import HERE, Nodes, Pod, answering, wait_listening
 
 WEB = "10.96.0.10"
 
@@ -21,6 +25,31 @@ def service(*pods: Pod, **changes: Any) -> ProxyPort:
 
 def names(answers: list[str]) -> set[str]:
     return {answer.split()[0] for answer in answers}
+
+
+def inside(pod: Pod, program: str, *arguments: object) -> list[str]:
+    """Return the command that runs a program of this folder in the pod's network."""
+    return [
+        "nsenter",
+        "--target",
+        str(pod.pid),
+        "--net",
+        "--",
+        sys.executable,
+        str(HERE / program),
+        *map(str, arguments),
+    ]
+
+
+@contextmanager
+def answered_by(program: str, *pods: Pod) -> Iterator[None]:
+    with ExitStack() as running:
+        for pod in pods:
+            process = pod.host.popen(inside(pod, program, "answer", pod.name), stdout=subprocess.PIPE)
+            running.callback(process.wait, timeout=5)
+            running.callback(process.kill)
+            wait_listening(process)
+        yield
 
 
 def test_a_pod_reaches_all_endpoints_through_the_service_with_its_own_address(nodes: Nodes) -> None:
@@ -107,6 +136,41 @@ def test_affinity_is_switched_on_and_off_for_the_services_address_and_its_node_p
         nodes.serve(service(nodes.a, nodes.c, nodes.d, node_port=30080, affinity_seconds=affinity_seconds))
         assert len(names(nodes.b.ask(WEB, 80, count=40))) == backends
         assert len(names(nodes.ask_from_outside(nodes.w1.node_ip, 30080, count=40))) == backends
+
+
+def test_connections_keep_their_backends_while_affinity_is_switched_on_and_off(nodes: Nodes) -> None:
+    pods = (nodes.a, nodes.c, nodes.d)
+
+    def serve(affinity_seconds: int) -> None:
+        port = service(affinity_seconds=affinity_seconds)
+        nodes.serve(msgspec.structs.replace(port, backends=tuple(Backend(pod.ip, 8081) for pod in pods)))
+
+    def backends_of(client: HostProcess) -> list[bytes]:
+        assert client.stdin is not None and client.stdout is not None
+        client.stdin.write(b"\n")
+        client.stdin.flush()
+        return client.stdout.readline().split()
+
+    with answered_by("lasting.py", *pods), ExitStack() as running:
+        clients: dict[HostProcess, list[bytes]] = {}
+        for affinity_seconds, backend_count in ((0, 3), (600, 1), (0, 3), (60, 1)):
+            serve(affinity_seconds)
+            assert {client: backends_of(client) for client in clients} == clients
+            command = inside(nodes.b, "lasting.py", "ask", WEB, 80, 50)
+            new = running.enter_context(nodes.b.host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            clients[new] = backends_of(new)
+            assert (len(clients[new]), len(set(clients[new]))) == (50, backend_count)
+
+
+def test_sctp_is_translated_both_ways_for_the_services_address_and_its_node_port(nodes: Nodes) -> None:
+    def ask(address: str, port: int, count: int) -> set[str]:
+        return set(nodes.b.host.run(inside(nodes.b, "sctp.py", "ask", address, port, count)).stdout.splitlines())
+
+    nodes.serve(service(nodes.a, nodes.c, name="default/web/sctp", protocol="sctp", node_port=30080), service(nodes.d))
+    with answered_by("sctp.py", nodes.a, nodes.c):
+        assert ask(WEB, 80, 30) == {"a 10.70.1.6", "c 10.70.1.6"}
+        assert ask(nodes.w2.node_ip, 30080, 30) == {f"a {nodes.w2.node_ip}", f"c {nodes.w2.node_ip}"}
+    assert names(nodes.b.ask(WEB, 80, count=5)) == {"d"}
 
 
 @pytest.mark.conformance("Service, should serve endpoints on same port and different protocols.")

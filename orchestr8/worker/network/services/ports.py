@@ -31,7 +31,7 @@ from orchestr8.worker.network.services.endpoints import (
 )
 
 _AFFINITY_SECONDS = 10_800
-_PROTOCOLS = {"TCP": "tcp", "UDP": "udp"}
+_PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
 # Whoever gives a Service one of these labels forwards its traffic in another way.
 _LEFT_ALONE_LABELS = ("service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name")
 _ANY_ADDRESS = ("", "0.0.0.0", "::")

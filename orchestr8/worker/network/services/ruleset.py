@@ -26,7 +26,7 @@ from orchestr8.worker.network.nft_table import Family, NftChain, NftSet, NftTabl
 
 _MARK = "0x4000"
 # The kernel lists protocols by number, and the listing is compared with the table.
-_NUMBERS = {"tcp": 6, "udp": 17}
+_NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132}
 
 
 class LocalAddresses(msgspec.Struct, frozen=True, kw_only=True):

@@ -163,9 +163,10 @@ def test_what_would_make_the_kernel_refuse_the_whole_table_is_left_out() -> None
         service("b", ports=(ServicePort(port=80),)),
         service("c", ip="10.96.0.11", ports=(ServicePort(port=80, node_port=30080),)),
         service("d", ip="10.96.0.12", ports=(ServicePort(port=80, protocol="UDP", node_port=30080),)),
-        service("e", ip="10.96.0.13", ports=(ServicePort(port=80, protocol="SCTP"), ServicePort(port=0))),
+        service("e", ip="10.96.0.13", ports=(ServicePort(port=80, protocol="QUIC"), ServicePort(port=0))),
+        service("f", ip="10.96.0.14", ports=(ServicePort(port=80, protocol="SCTP", node_port=30080),)),
     ]
-    assert [port.name for port in translated(twins, [])] == ["default/a/80", "default/d/80"]
+    assert [port.name for port in translated(twins, [])] == ["default/a/80", "default/d/80", "default/f/80"]
 
 
 def test_the_order_of_the_objects_does_not_matter() -> None:
