@@ -14,7 +14,8 @@ import tarfile
 from pathlib import Path
 
 BASELINE = "40eb196291cb2dc984cce9ae6fd48c33d10ba7d9"
-_LIBRARIES = ("cryptography==50.0.2",)  # of its own time: its workers do not start with newer ones
+# Of its own time: its workers do not start with a newer cryptography, and this version has no CEL library.
+_LIBRARIES = ("cryptography==50.0.2", "cel-expr-python==0.1.4")
 _ARCHIVE = Path(__file__).with_name("previous.tar.xz")
 
 
