@@ -44,7 +44,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     addresses goes to backends of this node and keeps its source; ``internal_local_only`` says the same of traffic to
     the cluster address. ``external_ips`` are further addresses of the Service; ``restricted_ips`` are, too, but only
     for clients in ``source_ranges``. With ``host_addresses_only``, external addresses count only while this host has
-    them.
+    them. A pod's host port names the pod in ``pod_uid``; the node itself also reaches it at ``loopback_ip``, if any.
     """
 
     name: str
@@ -62,6 +62,8 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     external_local_only: bool = False
     internal_local_only: bool = False
     host_addresses_only: bool = False
+    pod_uid: str = ""
+    loopback_ip: str = ""
 
 
 class HealthCheck(msgspec.Struct, frozen=True, kw_only=True):

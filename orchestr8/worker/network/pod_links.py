@@ -20,12 +20,12 @@ from orchestr8.worker.network.commands import CommandRunner, parse_ip_json
 
 GATEWAY = "169.254.1.1"
 GATEWAY_V6 = "fe80::1"
-_PREFIX = "o8"
+LINK_PREFIX = "o8"
 
 
 def link_name(pod_uid: str) -> str:
     """Return the name of the pod's link, always the same for a pod and at most 15 bytes long."""
-    return _PREFIX + hashlib.sha256(pod_uid.encode()).hexdigest()[:11]
+    return LINK_PREFIX + hashlib.sha256(pod_uid.encode()).hexdigest()[:11]
 
 
 class PodLinks:
@@ -75,7 +75,7 @@ class PodLinks:
     async def ours(self) -> list[dict[str, Any]]:
         """Return our links as ``ip -j link`` prints them. A link that was never finished has no ``ifalias``."""
         links = await self._commands.ip_json("link", "show", "type", "veth")
-        return [link for link in links if str(link.get("ifname", "")).startswith(_PREFIX)]
+        return [link for link in links if str(link.get("ifname", "")).startswith(LINK_PREFIX)]
 
     async def _make(self, name: str, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int) -> None:
         size = f" mtu {mtu}" if mtu else ""

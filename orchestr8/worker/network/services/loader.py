@@ -20,6 +20,7 @@ from orchestr8.worker.network import nft_table
 from orchestr8.worker.network.base import NetworkFailed, NodeRoute, ProxyPort
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.nft_table import parse_table
+from orchestr8.worker.network.pod_links import link_name
 from orchestr8.worker.network.services import conntrack, ruleset
 
 LOAD_SECONDS_MIN = 0.05
@@ -69,6 +70,18 @@ class ServiceLoader:
             self._rules = rules
             await self._remove_stale_conntrack_entries(desired)
             self._loaded = desired
+            await self.route_loopback()
+
+    async def route_loopback(self) -> None:
+        """Let the links of pods with host ports carry what the node sends to 127.0.0.1, once the rules guard that."""
+        ports = self._loaded.ports if self._loaded is not None else ()
+        for uid in {port.pod_uid for port in ports if port.loopback_ip}:
+            try:
+                await trio.Path(f"/proc/sys/net/ipv4/conf/{link_name(uid)}/route_localnet").write_text("1")
+            except FileNotFoundError:
+                continue  # whoever makes the link calls this again
+            except OSError as error:
+                get_logger().warning("a host port cannot be reached at 127.0.0.1", pod_uid=uid, why=error.strerror)
 
     async def remove(self) -> None:
         async with self._lock:

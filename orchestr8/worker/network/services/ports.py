@@ -8,6 +8,7 @@ Service page, "Virtual IPs and Service Proxies"; hostPort in the Pod reference.
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
@@ -234,7 +235,9 @@ def _pod_ports(pod: Pod, address: str, reserved: HostReservations) -> Iterator[P
             number, host_ip = port.host_port or 0, port.host_ip or ""
             protocol = _PROTOCOLS.get(port.protocol or "TCP")
             anywhere = host_ip in _ANY_ADDRESS
-            if not number or protocol is None or not (anywhere or is_unicast(host_ip, family)):
+            loopback = _loopback_ip(host_ip) if family == "IPv4" else ""
+            external = is_unicast(host_ip, family)
+            if not number or protocol is None or not (anywhere or loopback or external):
                 continue
             if reserved.refuses_port(port.protocol or "TCP", number):
                 continue
@@ -245,12 +248,25 @@ def _pod_ports(pod: Pod, address: str, reserved: HostReservations) -> Iterator[P
                 protocol=protocol,
                 port=number,
                 node_port=number if anywhere else 0,
-                external_ips=() if anywhere else (host_ip,),
+                external_ips=(host_ip,) if external else (),
                 backends=backend,
                 local_backends=backend,
                 external_local_only=True,
                 host_addresses_only=not anywhere,  # or the pod would get what its neighbours send to any address
+                pod_uid=meta.uid,
+                loopback_ip=loopback,
             )
+
+
+def _loopback_ip(host_ip: str) -> str:
+    """Return the address of 127.0.0.0/8 at which a host port with this hostIP is reached, or ""."""
+    if host_ip in _ANY_ADDRESS:
+        return "127.0.0.1"
+    try:
+        address = ipaddress.IPv4Address(host_ip)
+    except ValueError:
+        return ""
+    return str(address) if address.is_loopback else ""
 
 
 def _without_clashes(ports: list[ProxyPort]) -> tuple[ProxyPort, ...]:

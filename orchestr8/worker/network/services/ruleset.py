@@ -9,6 +9,9 @@ These keep their source address: pods and nodes that talk to pods, also through 
 port or an external address with externalTrafficPolicy Local. The node's address takes its place for a pod that reaches
 itself through its Service, for node ports and external addresses with policy Cluster (the answer must come back here),
 and for pods that talk to the outside world.
+
+The node reaches host ports at 127.0.0.1 too. For that the pod's link must route such addresses (loader.py), so a rule
+drops what a pod itself sends to or from them. The kernel cannot do the same for ::1.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ import msgspec
 from orchestr8.addresses import parse_network
 from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
 from orchestr8.worker.network.nft_table import Family, NftChain, NftSet, NftTable
+from orchestr8.worker.network.pod_links import LINK_PREFIX
 
 _MARK = "0x4000"
 # The kernel lists protocols by number, and the listing is compared with the table.
@@ -77,6 +81,7 @@ def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeR
     shared: dict[str, NftSet] = {
         "svc": NftSet("map", f"type {target} : verdict", elements.get("svc", {})),
         "nodeports": NftSet("map", "type inet_proto . inet_service : verdict", elements.get("nodeports", {})),
+        "loopback": NftSet("map", f"type {target} : verdict", elements.get("loopback", {})),
         "noep": NftSet("set", f"type {target}", elements.get("noep", {})),
         "noep_nodeports": NftSet("set", "type inet_proto . inet_service", elements.get("noep_nodeports", {})),
         "hairpin": NftSet("set", f"type {kind} . {kind}", elements.get("hairpin", {})),
@@ -107,11 +112,14 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
     no_endpoints = f"ct state new {target} @noep goto c_reject"
     to_world = [f"{ip} saddr {local.pod_cidr} {ip} daddr != @cluster masquerade"] if local.pod_cidr else []
     snat = f"snat to {local.node_ip} fully-random"
+    from_pods = tuple(f'iifname "{LINK_PREFIX}*" ip {end} 127.0.0.0/8 drop' for end in ("saddr", "daddr"))
+    guard = {"c_loopback": NftChain(from_pods, "type filter hook prerouting priority raw")} if ip == "ip" else {}
     return {
+        **guard,
         "c_services": NftChain((f"{target} vmap @svc", f"{to_this_node} meta l4proto . th dport vmap @nodeports")),
         "c_reject": NftChain(("meta l4proto tcp reject with tcp reset", "reject")),
         "c_pre": NftChain(("jump c_services",), "type nat hook prerouting priority dstnat"),
-        "c_out": NftChain(("jump c_services",), "type nat hook output priority -100"),
+        "c_out": NftChain((f"{target} vmap @loopback", "jump c_services"), "type nat hook output priority -100"),
         "c_post": NftChain(
             (
                 f"ct status dnat {ip} saddr . {ip} daddr @hairpin {snat}",
@@ -164,6 +172,9 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
     if port.node_port:
         key = f"{_NUMBERS[port.protocol]} . {port.node_port}"
         put(*(("nodeports", key, f"goto {_name('x', port)}") if port.backends else ("noep_nodeports", key)))
+    if port.loopback_ip:
+        chains[_name("l", port)] = NftChain((f"meta mark set meta mark or {_MARK} goto {_name('s', port)}",))
+        put("loopback", _key(port, port.loopback_ip), f"goto {_name('l', port)}")
     for address in externals:
         letter = "f" if address in port.restricted_ips else "x"
         put(*(("svc", _key(port, address), f"goto {_name(letter, port)}") if port.backends
