@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 import hashlib
+import hmac
 import json
 from collections.abc import Sequence
 from typing import Any
@@ -49,6 +50,13 @@ class AccountKey:
         signature = sign_es256(self._key, f"{protected}.{body}")
         return json.dumps({"protected": protected, "payload": body, "signature": signature}).encode()
 
+    def external_binding(self, url: str, key_id: str, mac_key: bytes) -> dict[str, str]:
+        """Return the proof that this key belongs to a customer's account, for the request to ``url``."""
+        protected = base64url(json.dumps({"alg": "HS256", "kid": key_id, "url": url}).encode())
+        payload = base64url(json.dumps(self.jwk).encode())
+        signature = base64url(hmac.digest(mac_key, f"{protected}.{payload}".encode(), "sha256"))
+        return {"protected": protected, "payload": payload, "signature": signature}
+
 
 def certificate_request(key_pem: bytes, hosts: Sequence[str]) -> bytes:
     """Return a certificate signing request for ``hosts`` in DER."""
@@ -67,6 +75,17 @@ def validity(chain_pem: bytes) -> tuple[dt.datetime, dt.datetime]:
     except (ValueError, IndexError) as error:
         raise CorruptState(f"the authority sent no certificate: {error}") from error
     return leaf.not_valid_before_utc, leaf.not_valid_after_utc
+
+
+def certificate_id(chain_pem: bytes) -> str:
+    """Return the name of a chain's first certificate in RFC 9773, or "" if it names no key of its authority."""
+    try:
+        leaf = x509.load_pem_x509_certificates(chain_pem)[0]
+        key_id = leaf.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+        serial = leaf.serial_number.to_bytes(leaf.serial_number.bit_length() // 8 + 1, "big", signed=True)
+    except (ValueError, IndexError, x509.ExtensionNotFound):
+        return ""
+    return f"{base64url(key_id)}.{base64url(serial)}" if key_id else ""
 
 
 def _load(pem: bytes) -> ec.EllipticCurvePrivateKey:

@@ -14,6 +14,16 @@ HTTPS_PORT = 443
 PROXY_IMAGE = "localhost/orchestr8-ingress:1"  # made by each node from its own Debian package
 
 
+class ExternalAccountBinding(ApiStruct, frozen=True, kw_only=True):
+    """ExternalAccountBinding names the customer's account at an authority that asks for one, such as ZeroSSL."""
+
+    key_id: Annotated[str | None, about("Identifier of the key, as the authority gave it.")] = None
+    secret_name: Annotated[
+        str | None,
+        about("Secret in kube-system whose entry `secret` is the key, in base64url as the authority gave it."),
+    ] = None
+
+
 class AcmeSettings(ApiStruct, frozen=True, kw_only=True):
     """AcmeSettings names the ACME (RFC 8555) authority that issues certificates after an HTTP challenge on port 80."""
 
@@ -25,6 +35,9 @@ class AcmeSettings(ApiStruct, frozen=True, kw_only=True):
     ca_bundle: Annotated[str | None, about("PEM certificates to trust for the directory; the system's unless set.")] = (
         None
     )
+    external_account_binding: Annotated[
+        ExternalAccountBinding | None, about("The customer's account, if the authority asks for one.")
+    ] = None
 
 
 class IngressSettings(ApiStruct, frozen=True, kw_only=True):
@@ -61,6 +74,12 @@ def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path:
         errors.invalid(f"{path}.acme.caBundle", "...", "must hold certificates in PEM")
     if acme.email and "@" not in acme.email:
         errors.invalid(f"{path}.acme.email", acme.email, "must be an address such as admin@example.com")
+    if (binding := acme.external_account_binding) is not None:
+        binding_path = f"{path}.acme.externalAccountBinding"
+        if not binding.key_id:
+            errors.required(f"{binding_path}.keyId", "the identifier that the authority gave with the key")
+        if not binding.secret_name:
+            errors.required(f"{binding_path}.secretName", "the Secret in kube-system that holds the key")
 
 
 def check_host(errors: FieldErrors, host: str, path: str) -> None:

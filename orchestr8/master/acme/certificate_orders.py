@@ -7,21 +7,24 @@ A Secret that somebody else made is never changed. Wildcards cannot be validated
 from __future__ import annotations
 
 import datetime as dt
+import zlib
 
 import msgspec
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.api.config import Secret
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.well_known import TLS_SECRET
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.ingress import certificates, routing
+from orchestr8.pki.acme import certificate_id, validity
 from orchestr8.store.view import View
 
 HOSTS_ANNOTATION = "orchestr8.io/acme-hosts"
 RENEW_AT_ANNOTATION = "orchestr8.io/acme-renew-at"
 _HOSTS_MAX = 100  # the limit of public authorities for one certificate
 _RENEW_AFTER = 2 / 3  # of its lifetime
+_RENEW_LATEST = 0.9  # whatever the authority suggests
 
 
 class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +76,23 @@ def certificate_secret(
 
 def renewal_time(valid_from: dt.datetime, valid_until: dt.datetime) -> dt.datetime:
     return valid_from + (valid_until - valid_from) * _RENEW_AFTER
+
+
+def identifier_at(secret: Secret | None, directory: str) -> str:
+    """Return the identifier of the Secret's certificate if this authority has issued it to us, else ""."""
+    is_its = secret is not None and secret.metadata.annotations.get(names.MADE_BY_ACME) == directory
+    return certificate_id(secret.data.get("tls.crt", b"")) if secret is not None and is_its else ""
+
+
+def renewed_within(secret: Secret, start: dt.datetime, end: dt.datetime) -> Secret:
+    """Return the Secret with a time of renewal in the authority's window.
+
+    The certificate decides where in it: renewals are spread as by chance, and the same window changes nothing.
+    """
+    renew_at = start + (end - start) * (zlib.crc32(secret.data["tls.crt"]) / 2**32)
+    valid_from, valid_until = validity(secret.data["tls.crt"])
+    renew_at = min(renew_at, valid_from + (valid_until - valid_from) * _RENEW_LATEST)
+    return with_metadata(secret, annotations={**secret.metadata.annotations, RENEW_AT_ANNOTATION: renew_at.isoformat()})
 
 
 def _is_due(view: View, order: CertificateOrder, settings: AcmeSettings, now: dt.datetime) -> bool:

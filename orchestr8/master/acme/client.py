@@ -1,26 +1,32 @@
 """Order certificates from one ACME authority, by HTTP requests that run in threads.
 
 Every request carries a nonce from the response before; when the authority refuses a nonce, the request is repeated.
-Source: RFC 8555, sections 6.5 (nonces), 7.1 to 7.5 (resources), 8.3 (HTTP challenge).
+Source: RFC 8555, sections 6.5 (nonces), 7.1 to 7.5 (resources), 8.3 (HTTP challenge); RFC 9773 (renewal
+information).
 """
 
 from __future__ import annotations
 
+import datetime as dt
 import http.client
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Protocol
+from email.utils import parsedate_to_datetime
+from typing import Annotated, Any, Protocol
 from urllib.parse import urlsplit
 
 import msgspec
 import trio
 
-from orchestr8.errors import DeadlineExceeded, Orchestr8Error, RemoteProtocolError, Unavailable
+from orchestr8.errors import Orchestr8Error, RemoteProtocolError, Unavailable
 from orchestr8.pki.acme import AccountKey, certificate_request
 from orchestr8.pki.ca import base64url
+from orchestr8.version import VERSION
 
 _POLL_SECONDS = 2.0
 _WAIT_SECONDS = 180.0
+_RETRY_AFTER_SECONDS_MAX = 7 * 24 * 3600.0  # the longest window of a public authority's rate limits
+_USER_AGENT = {"User-Agent": f"orchestr8/{VERSION}"}
 _NONCE_ATTEMPTS = 5  # when nonces are refused
 _BAD_NONCE = "urn:ietf:params:acme:error:badNonce"
 
@@ -29,34 +35,66 @@ Publish = Callable[[Mapping[str, str]], Awaitable[None]]
 
 
 class AcmeError(Orchestr8Error):
-    """Report that the authority refused a request; ``message`` is its own text."""
+    """Report that the authority refused a request; ``message`` is its own text.
+
+    ``retry_after_seconds`` is how long it wants to be left alone, or 0.
+    """
 
     code = "AcmeRefused"
+
+    def __init__(self, message: str, retry_after_seconds: float = 0.0) -> None:
+        super().__init__(message)
+        self.retry_after_seconds = retry_after_seconds
+
+
+class ExternalAccount(msgspec.Struct, frozen=True):
+    """Hold the key of a customer's account at the authority."""
+
+    key_id: str
+    mac_key: bytes
+
+
+class RenewalWindow(msgspec.Struct, frozen=True):
+    """Hold the time within which the authority wants a certificate renewed."""
+
+    start: Annotated[dt.datetime, msgspec.Meta(tz=True)]
+    end: Annotated[dt.datetime, msgspec.Meta(tz=True)]
+
+
+class _RenewalInfo(msgspec.Struct, rename="camel"):
+    suggested_window: RenewalWindow
 
 
 class AcmeClient:
     """Obtain certificates with one account at one authority."""
 
     def __init__(
-        self, web: WebClient, directory: str, key: AccountKey, *, email: str = "", trust: str | None = None
+        self,
+        web: WebClient,
+        directory: str,
+        key: AccountKey,
+        *,
+        email: str = "",
+        trust: str | None = None,
+        external_account: ExternalAccount | None = None,
     ) -> None:
         self._web = web
         self._directory_url = directory
         self._key = key
         self._email = email
         self._trust = trust
+        self._external_account = external_account
         self._directory: dict[str, Any] = {}
         self._account = ""
         self._nonce = ""
 
-    async def obtain(self, hosts: Sequence[str], key_pem: bytes, publish: Publish) -> bytes:
-        """Return a certificate chain in PEM.
+    async def obtain(self, hosts: Sequence[str], key_pem: bytes, publish: Publish, replaces: str = "") -> bytes:
+        """Return a certificate chain in PEM. ``replaces`` is the identifier of the certificate that it renews.
 
-        Raises AcmeError, DeadlineExceeded, Unavailable and RemoteProtocolError.
+        Raises AcmeError, Unavailable and RemoteProtocolError.
         """
         await self._register_account()
-        identifiers = [{"type": "dns", "value": host} for host in hosts]
-        response = await self._post(self._directory["newOrder"], {"identifiers": identifiers})
+        response = await self._new_order(hosts, replaces)
         order, order_url = _json(response), response.headers.get("location", "")
         pending = []
         for url in order.get("authorizations") or ():
@@ -74,44 +112,117 @@ class AcmeClient:
         order = await self._wait_for_status(order_url, ("ready", "valid"))
         if order["status"] == "ready":
             csr = base64url(certificate_request(key_pem, hosts))
-            await self._post(order["finalize"], {"csr": csr})
+            finalized = await self._post(order["finalize"], {"csr": csr})
+            await trio.sleep(min(_retry_after_seconds(finalized), _WAIT_SECONDS))
             order = await self._wait_for_status(order_url, ("valid",))
         return (await self._post(order["certificate"], None)).body
 
-    async def _register_account(self) -> None:
-        response = await self._web("GET", self._directory_url, trust=self._trust)
-        self._directory = _json(response)
-        if not {"newNonce", "newAccount", "newOrder"} <= self._directory.keys():
+    async def renewal_window(self, certificate_id: str) -> tuple[RenewalWindow | None, float]:
+        """Return when to renew a certificate, None if the authority does not tell, and its seconds to ask again, or 0.
+
+        Raises AcmeError, Unavailable and RemoteProtocolError.
+        """
+        await self._read_directory()
+        if "renewalInfo" not in self._directory:
+            return None, 0.0
+        response = await self._fetch("GET", f"{self._directory['renewalInfo']}/{certificate_id}")
+        try:
+            window = msgspec.convert(_json(response), _RenewalInfo).suggested_window
+        except msgspec.ValidationError as error:
+            raise RemoteProtocolError(f"the authority's renewal information cannot be read: {error}") from error
+        return window if window.start < window.end else None, _retry_after_seconds(response)
+
+    async def _read_directory(self) -> None:
+        directory = self._directory or _json(await self._fetch("GET", self._directory_url))
+        if not {"newNonce", "newAccount", "newOrder"} <= directory.keys():
             raise RemoteProtocolError(f"{self._directory_url} is not an ACME directory")
-        contact = {"contact": [f"mailto:{self._email}"]} if self._email else {}
-        answer = await self._post(self._directory["newAccount"], {"termsOfServiceAgreed": True, **contact})
-        self._account = answer.headers.get("location", "")
+        self._directory = directory
+
+    async def _register_account(self) -> None:
+        await self._read_directory()
+        url = self._directory["newAccount"]
+        account: dict[str, Any] = {"termsOfServiceAgreed": True}
+        if self._email:
+            account["contact"] = [f"mailto:{self._email}"]
+        if (external := self._external_account) is not None:
+            account["externalAccountBinding"] = self._key.external_binding(url, external.key_id, external.mac_key)
+        try:
+            self._account = (await self._post(url, account)).headers.get("location", "")
+        except AcmeError as error:
+            if external is None and (self._directory.get("meta") or {}).get("externalAccountRequired"):
+                remedy = "set ingress.acme.externalAccountBinding in the cluster's settings"
+                raise AcmeError(f"{error.message}: {remedy}", error.retry_after_seconds) from error
+            raise
+
+    async def _new_order(self, hosts: Sequence[str], replaces: str) -> WebResponse:
+        url, order = self._directory["newOrder"], {"identifiers": [{"type": "dns", "value": host} for host in hosts]}
+        if replaces and "renewalInfo" in self._directory:
+            try:
+                return await self._post(url, {**order, "replaces": replaces})
+            except AcmeError as error:  # it may be replaced already, or be of another account
+                if error.retry_after_seconds:
+                    raise
+        return await self._post(url, order)
 
     async def _wait_for_status(self, url: str, statuses: Sequence[str]) -> dict[str, Any]:
-        with trio.move_on_after(_WAIT_SECONDS):
-            while True:
-                resource = _json(await self._post(url, None))
-                if resource.get("status") in statuses:
-                    return resource
-                if resource.get("status") in ("invalid", "deactivated", "expired", "revoked"):
-                    raise AcmeError(_failure_reason(resource))
-                await trio.sleep(_POLL_SECONDS)
-        raise DeadlineExceeded(f"{url} did not become {statuses[-1]} within {_WAIT_SECONDS:g} s")
+        deadline = trio.current_time() + _WAIT_SECONDS
+        while True:
+            response = await self._post(url, None)
+            resource = _json(response)
+            if resource.get("status") in statuses:
+                return resource
+            if resource.get("status") in ("invalid", "deactivated", "expired", "revoked"):
+                raise AcmeError(_failure_reason(resource))
+            seconds = _retry_after_seconds(response) or _POLL_SECONDS
+            if trio.current_time() + seconds > deadline:
+                raise AcmeError(f"{url} does not become {statuses[-1]} within {_WAIT_SECONDS:g} s", seconds)
+            await trio.sleep(seconds)
+
+    async def _fetch(self, method: str, url: str) -> WebResponse:
+        response = await self._web(method, url, None, _USER_AGENT, trust=self._trust)
+        if response.status >= 400:
+            raise _refusal(url, response)
+        return response
 
     async def _post(self, url: str, payload: Any) -> WebResponse:
+        headers = {**_USER_AGENT, "Content-Type": "application/jose+json"}
         for _ in range(_NONCE_ATTEMPTS):
             if not self._nonce:
-                nonce_response = await self._web("HEAD", self._directory["newNonce"], trust=self._trust)
-                self._nonce = nonce_response.headers.get("replay-nonce", "")
+                self._nonce = (await self._fetch("HEAD", self._directory["newNonce"])).headers.get("replay-nonce", "")
             body = self._key.sign(url, self._nonce, payload, self._account)
-            response = await self._web("POST", url, body, {"Content-Type": "application/jose+json"}, trust=self._trust)
+            response = await self._web("POST", url, body, headers, trust=self._trust)
             self._nonce = response.headers.get("replay-nonce", "")
             if response.status < 400:
                 return response
-            problem = _json(response)
-            if problem.get("type") != _BAD_NONCE:
-                raise AcmeError(str(problem.get("detail") or f"{url} answers {response.status}"))
+            if _problem(response).get("type") != _BAD_NONCE:
+                raise _refusal(url, response)
         raise AcmeError(f"{url} refused {_NONCE_ATTEMPTS} nonces in a row")
+
+
+def _problem(response: WebResponse) -> dict[str, Any]:
+    try:
+        return _json(response)
+    except RemoteProtocolError:  # a proxy before the authority answers with a page
+        return {}
+
+
+def _refusal(url: str, response: WebResponse) -> AcmeError:
+    detail = _problem(response).get("detail") or f"{url} answers {response.status}"
+    return AcmeError(str(detail), _retry_after_seconds(response))
+
+
+def _retry_after_seconds(response: WebResponse) -> float:
+    """Return the seconds of the header Retry-After, or 0. A date in it is read by the authority's own clock."""
+    text = response.headers.get("retry-after", "").strip()
+    try:
+        if text.isdecimal():
+            seconds = float(text)
+        else:
+            now = parsedate_to_datetime(response.headers.get("date", ""))
+            seconds = (parsedate_to_datetime(text) - now).total_seconds()
+    except (ValueError, TypeError):
+        return 0.0
+    return min(max(seconds, 0.0), _RETRY_AFTER_SECONDS_MAX)
 
 
 def _http_challenge(authorization: dict[str, Any]) -> dict[str, str]:

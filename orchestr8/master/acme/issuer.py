@@ -2,13 +2,14 @@
 
 The answers to the authority's challenges go into a ConfigMap, and the ingress controller sends them to every proxy.
 Only when every proxy answers is the authority told to check. The certificate becomes a Secret, so all nodes serve it,
-and it survives them. A failed order is repeated after a minute, then at growing intervals: authorities limit failures.
+and it survives them. An authority that tells when to renew is asked from time to time: it may revoke early.
 """
 
 from __future__ import annotations
 
+import base64
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 import structlog
@@ -22,36 +23,53 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.pods.pod import Pod
 from orchestr8.clock import Clock
-from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, Orchestr8Error, Unavailable
-from orchestr8.master.acme import certificate_orders
-from orchestr8.master.acme.client import AcmeClient, WebClient
+from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, Orchestr8Error, Unavailable
+from orchestr8.master.acme import certificate_orders, retries
+from orchestr8.master.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.ingress.caddy import CHALLENGE_PATH
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.events import record_events
 from orchestr8.master.protocols import StateReader, TransactionProposer
 from orchestr8.names import NameGenerator
-from orchestr8.pki.acme import AccountKey, new_key_pem, validity
+from orchestr8.pki.acme import AccountKey, certificate_id, new_key_pem, validity
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
 
 _CHECK_SECONDS = 60.0  # renewals become due without any change in the state
 _SETTLE_SECONDS = 0.5  # an Ingress and its Secret are often made together
-_RETRY_SECONDS_FIRST = 60.0
-_RETRY_SECONDS_MAX = 6 * 3600.0
+_LOOKUP_SECONDS = 10.0
+_RENEWAL_INFO_SECONDS = 6 * 3600.0  # unless the authority says when to ask again
+_RENEWAL_INFO_SECONDS_MAX = 24 * 3600.0
 _PUBLISHED_SECONDS = 60.0
 _POLL_SECONDS = 0.3
 _ACCOUNT_KEY = "key.pem"
+_MAC_KEY = "secret"
 _KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Secret")
 
 _log = structlog.get_logger("orchestr8.acme")
 
+Resolve = Callable[[str], Awaitable[list[str]]]
+
+
+async def resolve_host(host: str) -> list[str]:
+    """Return the addresses that this master's DNS knows of a name; none if it cannot tell."""
+    try:
+        return [str(entry[4][0]) for entry in await trio.socket.getaddrinfo(f"{host}.", None)]
+    except (OSError, UnicodeError):
+        return []
+
 
 async def run_issuer(
-    leadership: TransactionProposer, store: StateReader, clock: Clock, names_: NameGenerator, web: WebClient
+    leadership: TransactionProposer,
+    store: StateReader,
+    clock: Clock,
+    names_: NameGenerator,
+    web: WebClient,
+    resolve: Resolve = resolve_host,
 ) -> None:
     """Run for one term of leadership, until cancelled."""
-    issuer = _Issuer(leadership, store, clock, names_, web)
+    issuer = _Issuer(leadership, store, clock, names_, web, resolve)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(issuer.follow)
         await issuer.run()
@@ -59,16 +77,25 @@ async def run_issuer(
 
 class _Issuer:
     def __init__(
-        self, leadership: TransactionProposer, store: StateReader, clock: Clock, names_: NameGenerator, web: WebClient
+        self,
+        leadership: TransactionProposer,
+        store: StateReader,
+        clock: Clock,
+        names_: NameGenerator,
+        web: WebClient,
+        resolve: Resolve,
     ) -> None:
         self._leadership = leadership
         self._store = store
         self._clock = clock
         self._names = names_
         self._web = web
+        self._resolve = resolve
         self._changed = trio.Event()
-        # The failures in a row and the time of the next attempt. A changed order or changed settings run at once.
-        self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], tuple[int, float]] = {}
+        # A changed order or changed settings run at once.
+        self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], retries.Failures] = {}
+        self._ask_again_at: dict[str, float] = {}  # about the renewal of a certificate, by its identifier
+        self._looked_up_at = -_CHECK_SECONDS
 
     async def follow(self) -> None:
         while True:
@@ -93,19 +120,59 @@ class _Issuer:
             orders = certificate_orders.due_orders(self._store.view(), settings.acme, self._clock.now())
             current = {(order, settings.acme) for order in orders}
             self._failures = {key: failed for key, failed in self._failures.items() if key in current}
+            await self._notice_mended_names()
             for order in orders:
                 await self._process(order, settings.acme)
+            await self._follow_renewal_windows(settings.acme)
+
+    async def _notice_mended_names(self) -> None:
+        if trio.current_time() >= self._looked_up_at + _CHECK_SECONDS:
+            self._looked_up_at = trio.current_time()
+            for key, failures in self._failures.items():
+                self._failures[key] = retries.after_lookup(failures, await self._addresses(key[0]))
+
+    async def _addresses(self, order: certificate_orders.CertificateOrder) -> frozenset[tuple[str, str]]:
+        addresses: set[tuple[str, str]] = set()
+        with trio.move_on_after(_LOOKUP_SECONDS):
+            for host in order.hosts:
+                addresses.update((host, address) for address in await self._resolve(host))
+        return frozenset(addresses)
+
+    async def _follow_renewal_windows(self, settings: AcmeSettings) -> None:
+        """Ask the authority when it wants its certificates renewed, and write that into their Secrets."""
+        secrets = {
+            identifier: secret
+            for secret in self._store.view().list(Secret)
+            if (identifier := certificate_orders.identifier_at(secret, settings.directory or ""))
+        }
+        self._ask_again_at = {each: at for each, at in self._ask_again_at.items() if each in secrets}
+        for identifier, secret in secrets.items():
+            if trio.current_time() < self._ask_again_at.get(identifier, 0.0):
+                continue
+            seconds = 0.0
+            try:
+                window, seconds = await (await self._client(settings)).renewal_window(identifier)
+                changed = certificate_orders.renewed_within(secret, window.start, window.end) if window else secret
+                if changed != secret:
+                    await self._write(Update(changed))
+            except Orchestr8Error as error:
+                seconds = error.retry_after_seconds if isinstance(error, AcmeError) else seconds
+                _log.info("no renewal information", secret=secret.metadata.name, why=error.message)
+            seconds = min(max(seconds or _RENEWAL_INFO_SECONDS, _CHECK_SECONDS), _RENEWAL_INFO_SECONDS_MAX)
+            self._ask_again_at[identifier] = trio.current_time() + seconds
 
     async def _process(self, order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> None:
         """Process an order unless it has failed recently; ``settings`` are those that made it due."""
-        count, again_at = self._failures.get((order, settings), (0, 0.0))
-        if trio.current_time() < again_at:
+        failures = self._failures.get((order, settings))
+        if failures is not None and trio.current_time() < failures.again_at:
             return
         try:
-            await self._obtain(order)
+            await self._obtain(order, settings)
         except Orchestr8Error as error:
-            seconds = min(_RETRY_SECONDS_MAX, _RETRY_SECONDS_FIRST * 2 ** min(count, 20))
-            self._failures[order, settings] = (count + 1, trio.current_time() + seconds)
+            failures = failures or retries.Failures(addresses=await self._addresses(order))
+            now, asked_seconds = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
+            self._failures[order, settings] = failures = retries.after_failure(failures, now, asked_seconds)
+            seconds = round(failures.again_at - now)
             _log.warning("no certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
             await self._record_event(
                 order, "Warning", "CertificateFailed", f"{', '.join(order.hosts)}: {error.message}"
@@ -114,14 +181,13 @@ class _Issuer:
             self._failures.pop((order, settings), None)
             await self._record_event(order, "Normal", "CertificateObtained", f"for {', '.join(order.hosts)}")
 
-    async def _obtain(self, order: certificate_orders.CertificateOrder) -> None:
-        acme = self._settings().acme
-        directory = acme.directory or ""
-        account = AccountKey(await self._account())
-        client = AcmeClient(self._web, directory, account, email=acme.email or "", trust=acme.ca_bundle)
-        key = new_key_pem()
+    async def _obtain(self, order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> None:
+        directory, client, key = settings.directory or "", await self._client(settings), new_key_pem()
+        replaces = certificate_orders.identifier_at(
+            self._store.view().get(Secret, order.namespace, order.secret), directory
+        )
         try:
-            chain = await client.obtain(order.hosts, key, self._publish)
+            chain = await client.obtain(order.hosts, key, self._publish, replaces)
         finally:
             with trio.CancelScope(shield=True), trio.move_on_after(_PUBLISHED_SECONDS):
                 await self._store_challenges({})
@@ -130,7 +196,36 @@ class _Issuer:
         renew_at = certificate_orders.renewal_time(valid_from, valid_until)
         secret = certificate_orders.certificate_secret(order, existing, directory, chain, key, renew_at)
         await self._write(Update(secret) if existing is not None else Create(secret))
+        if replaces:  # an authority whose every window has passed must not get order after order
+            self._ask_again_at[certificate_id(chain)] = trio.current_time() + _RENEWAL_INFO_SECONDS
         _log.info("certificate obtained", secret=order.name, hosts=order.hosts, until=valid_until.isoformat())
+
+    async def _client(self, settings: AcmeSettings) -> AcmeClient:
+        return AcmeClient(
+            self._web,
+            settings.directory or "",
+            AccountKey(await self._account()),
+            email=settings.email or "",
+            trust=settings.ca_bundle,
+            external_account=self._external_account(settings),
+        )
+
+    def _external_account(self, settings: AcmeSettings) -> ExternalAccount | None:
+        if (binding := settings.external_account_binding) is None:
+            return None
+        secret = self._store.view().get(Secret, names.NAMESPACE, binding.secret_name or "")
+        text, name = (
+            secret.data.get(_MAC_KEY, b"").strip() if secret else b"",
+            f"{names.NAMESPACE}/{binding.secret_name}",
+        )
+        if not text:
+            raise NotFound(f"there is no secret {name} with an entry {_MAC_KEY}: put the external account's key there")
+        try:
+            return ExternalAccount(binding.key_id or "", base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4)))
+        except ValueError:
+            raise CorruptState(
+                f"the entry {_MAC_KEY} of secret {name} must be base64url, as the authority gave it"
+            ) from None
 
     async def _account(self) -> bytes:
         secret = self._store.view().get(Secret, names.NAMESPACE, names.ACCOUNT)

@@ -52,7 +52,7 @@ class Authority:
         *,
         trust: str | None = None,
     ) -> WebResponse:
-        assert trust == "PEM"
+        assert trust == "PEM" and headers["User-Agent"].startswith("orchestr8/")
         path = url.removeprefix(BASE)
         if path == "/dir":
             return self._says({name: f"{BASE}/{name}" for name in ("newNonce", "newAccount", "newOrder")})
