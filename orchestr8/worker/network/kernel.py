@@ -73,6 +73,7 @@ class KernelNetwork:
 
     async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...]) -> None:
         await self._links.attach(pod_uid, network_pid, ips, self._overlay.mtu)
+        await self._services.route_loopback()
 
     async def detach(self, pod_uid: str) -> None:
         await self._links.detach(pod_uid)
