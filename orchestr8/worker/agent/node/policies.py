@@ -43,7 +43,7 @@ class NodeNetworkPolicies:
         self._addresses = addresses
         self._node_ips = node_ips
         self._masters = masters
-        self._relevant: tuple[bool, Mapping[tuple[str, str, str], Object]] | None = None
+        self._relevant: tuple[bool, Mapping[str, Object], Mapping[tuple[str, str, str], Object]] | None = None
         self._woken = Wakeup()
 
     def changed(self) -> None:
@@ -51,6 +51,7 @@ class NodeNetworkPolicies:
         assignments = self._assignments()
         relevant = (
             bool(assignments.revision),
+            assignments.static,
             {name: obj for name, obj in assignments.objects.items() if name[0] in _KINDS},
         )
         if relevant != self._relevant:
