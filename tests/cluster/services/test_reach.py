@@ -25,6 +25,37 @@ def test_a_host_port_leads_to_the_pod_with_the_clients_own_address(cluster: Clus
     until("nobody answers", lambda: who(cluster, address), holds=lambda told: not told)
 
 
+def test_the_node_reaches_host_ports_at_its_localhost_and_the_pod_reaches_nothing_there(
+    cluster: Cluster, here: Space
+) -> None:
+    host = cluster.workers[0]
+    ports = [
+        {"containerPort": 8080, "hostPort": 8092},
+        {"containerPort": 8080, "hostPort": 8093, "hostIP": "127.0.0.1"},
+    ]
+    here.create(pod("local", web_container(ports=ports), nodeName=host.name))
+    uid = here.pod_when("local", "runs", is_live)["metadata"]["uid"]
+
+    def ask(port: int, *entering: str) -> str:
+        curl = ["curl", "-s", "--max-time", "2", f"http://127.0.0.1:{port}/"]
+        return host.run([*entering, *curl], check=False).stdout
+
+    until("both answer", lambda: [ask(8092), ask(8093)], holds=lambda pages: pages == ["web:1\n"] * 2)
+    assert who(cluster, f"{host.ip}:8092") and not who(cluster, f"{host.ip}:8093")
+
+    pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
+    in_pod = ("nsenter", f"--target={pid}", "--net")
+    reroute = "echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet && ip address flush dev lo"
+    host.run([*in_pod, "sh", "-c", reroute])
+    with host.popen(["busybox", "httpd", "-f", "-p", "127.0.0.1:8094", "-h", "/run"]) as private:
+        try:
+            until("the node's own server answers it", lambda: ask(8094), holds=bool)
+            assert ask(8094, *in_pod) == ""
+        finally:
+            private.kill()
+    here.delete("Pod", "local")
+
+
 def test_a_host_ip_of_another_host_takes_nothing_that_is_sent_there(cluster: Cluster, here: Space) -> None:
     own, other = cluster.workers
     ports = [{"containerPort": 8080, "hostPort": 8091, "hostIP": host.ip} for host in (other, own)]
