@@ -310,7 +310,7 @@ class PodTask:
             self._node.devices.release(self.name.uid)
         if self.is_abandoned:
             return
-        for container, type_, message in new_backoffs(before, status, self._observed.problems):
+        for container, type_, message in new_backoffs(self.pod, before, status, self._observed.problems):
             self._executor.record_event(self.pod, type_, "BackOff", message, container)
         if status.has_finished and not before.has_finished:
             self._remember(self.name, status)

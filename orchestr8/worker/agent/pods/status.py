@@ -86,7 +86,9 @@ def pod_status(
     )
 
 
-def new_backoffs(before: PodStatus, after: PodStatus, problems: Mapping[str, PodProblem]) -> list[tuple[str, str, str]]:
+def new_backoffs(
+    pod: Pod, before: PodStatus, after: PodStatus, problems: Mapping[str, PodProblem]
+) -> list[tuple[str, str, str]]:
     """Return the containers that wait for another try now and did not before: name, type of the event, its message.
     ``problems``: those of the containers, as observed."""
     already = {status.name for status in _statuses(before) if _backoff_reason(status)}
@@ -94,10 +96,15 @@ def new_backoffs(before: PodStatus, after: PodStatus, problems: Mapping[str, Pod
     for status in _statuses(after):
         reason = _backoff_reason(status)
         if reason == _CRASH_LOOP and status.name not in already:
-            backoffs.append((status.name, "Warning", f"Back-off restarting failed container {status.name}"))
+            message = f"Back-off restarting failed container {status.name} in pod {_full_name(pod)}"
+            backoffs.append((status.name, "Warning", message))
         elif reason == _IMAGE_BACKOFF and status.name not in already:
             backoffs.append((status.name, "Normal", f'Back-off pulling image "{problems[status.name].image}"'))
     return backoffs
+
+
+def _full_name(pod: Pod) -> str:
+    return f"{pod.metadata.name}_{pod.metadata.namespace}({pod.metadata.uid})"
 
 
 def _statuses(status: PodStatus) -> tuple[ContainerStatus, ...]:
@@ -141,6 +148,8 @@ def _conditions(
     unready = [status.name for status in ready_ones if not status.ready]
     uninitialized = [item.name for item in pod.spec.init_containers] if not is_initialized(pod, observed) else []
     reason, message = ("PodCompleted", "") if completed else ("ContainersNotReady", _unready(unready))
+    if phase == "Failed":
+        reason, message = "PodFailed", ""
     ready = not unready and phase == "Running"
     init_reason, init_message = "", ""
     if uninitialized:
@@ -248,7 +257,7 @@ def _current(
     if latest is not None and ended:
         if will_restart(pod, container, latest, observed) and restart_at(observed, latest) > now_seconds:
             seconds = round(observed.backoff_seconds.get(container.name, 0.0))
-            name = f"{container.name} pod={pod.metadata.name}_{pod.metadata.namespace}({pod.metadata.uid})"
+            name = f"{container.name} pod={_full_name(pod)}"
             return _waiting(_CRASH_LOOP, f"back-off {seconds}s restarting failed container={name}")
         return ContainerState(terminated=_terminated(latest, observed))
     reason = "PodInitializing" if pod.spec.init_containers else "ContainerCreating"

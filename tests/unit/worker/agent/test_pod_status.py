@@ -100,8 +100,15 @@ def test_a_crash_loop_shows_the_wait_and_the_last_end() -> None:
 def test_what_begins_to_be_held_back_is_told_once() -> None:
     crashed = msgspec.structs.replace(observed(state(phase="exited", code=2)), backoff_seconds={"main": 20.0})
     running, held = status(pod(), observed(state())), status(pod(), crashed, seconds=105.0)
-    assert new_backoffs(running, held, {}) == [("main", "Warning", "Back-off restarting failed container main")]
-    assert new_backoffs(held, held, {}) == new_backoffs(held, running, {}) == []
+    told = "Back-off restarting failed container main in pod web_default(uid-web)"
+    assert new_backoffs(pod(), running, held, {}) == [("main", "Warning", told)]
+    assert new_backoffs(pod(), held, held, {}) == new_backoffs(pod(), held, running, {}) == []
+
+
+def test_a_pod_that_has_failed_says_so_in_its_conditions() -> None:
+    failed = status(pod(restart_policy="Never"), observed(state(phase="exited", code=1)))
+    unready = [(each.reason, each.message) for each in failed.conditions if each.type in ("Ready", "ContainersReady")]
+    assert unready == [("PodFailed", None)] * 2
 
 
 @pytest.mark.parametrize(
