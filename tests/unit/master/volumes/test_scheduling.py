@@ -86,6 +86,13 @@ async def test_the_first_pod_of_a_claim_chooses_its_node_in_one_transaction(auto
     assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
 
 
+async def test_a_node_is_chosen_for_an_external_provisioner_whatever_its_disk(autojump_clock: trio.abc.Clock) -> None:
+    theirs = msgspec.structs.replace(local_class(), provisioner="rancher.io/local-path")
+    store = await placed(*NODES, theirs, claim(size="9Ti"), pod("web", "data"))
+    stored_claim = store.view().get(PersistentVolumeClaim, "default", "data")
+    assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
+
+
 async def test_an_existing_volume_that_fits_is_taken_there(autojump_clock: trio.abc.Clock) -> None:
     store = await placed(*NODES, local_class(), volume("one", of="local", on="w2"), claim(), pod("web", "data"))
     taken = store.view().get(PersistentVolume, "", "one")
