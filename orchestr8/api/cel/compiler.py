@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from orchestr8.api.cel import access, cost, library, macros
 from orchestr8.api.cel.macros import MACROS, Macro, Run, Variables
 from orchestr8.api.cel.names import unescaped
-from orchestr8.api.cel.parser import Node, dotted_name
+from orchestr8.api.cel.parser import SyntaxNode, dotted_name
 from orchestr8.api.cel.tokens import CompilationFailed
 from orchestr8.api.cel.values import DYN, NO_OVERLOAD, NONE, TYPE_NAMES, Optional, Type, checked_bool, type_of
 
@@ -31,7 +31,7 @@ class Code(NamedTuple):
 Scope = Mapping[str, Code]  # how each variable is read
 
 
-def compile_tree(tree: Node, variables: Collection[str], makes_objects: bool) -> Code:
+def compile_tree(tree: SyntaxNode, variables: Collection[str], makes_objects: bool) -> Code:
     """Compile a whole expression. Raises CompilationFailed.
 
     With ``makes_objects``, ``Object.spec{replicas: 3}`` and ``JSONPatch{op: "add"}`` are maps of their fields.
@@ -45,7 +45,7 @@ class _Compiler:
         self._nodes = 0
         self._slots = 0
 
-    def compile(self, node: Node, scope: Scope) -> Code:
+    def compile(self, node: SyntaxNode, scope: Scope) -> Code:
         self._nodes += 1
         match node.kind:
             case "literal":
@@ -68,7 +68,7 @@ class _Compiler:
             case _:
                 return self._map(node, scope)
 
-    def _name(self, node: Node, scope: Scope) -> Code:
+    def _name(self, node: SyntaxNode, scope: Scope) -> Code:
         name = dotted_name(node)
         if name in scope:
             return scope[name]
@@ -81,28 +81,28 @@ class _Compiler:
         is_optional = node.kind == "optional_field" or container.type == Optional.TYPE
         return Code(lambda variables: read(run(variables), field), Optional.TYPE if is_optional else DYN)
 
-    def _container(self, field: Node, scope: Scope) -> Code:
+    def _container(self, field: SyntaxNode, scope: Scope) -> Code:
         container = self.compile(field.children[0], scope)
         if container.type not in (DYN, "map", Optional.TYPE):
             raise CompilationFailed(f"type '{container.type}' does not support field selection", field.position)
         return container
 
-    def _has(self, field: Node, scope: Scope) -> Code:
+    def _has(self, field: SyntaxNode, scope: Scope) -> Code:
         if field.kind != "field":
             raise CompilationFailed("invalid argument to has() macro", field.position)
         run, name = self._container(field, scope).run, field.value
         return Code(lambda variables: access.optional_item(run(variables), name).has_value, "bool")
 
-    def _condition(self, node: Node, scope: Scope) -> Run:
+    def _condition(self, node: SyntaxNode, scope: Scope) -> Run:
         return self._typed(node, scope, "bool")
 
-    def _typed(self, node: Node, scope: Scope, *expected: str) -> Run:
+    def _typed(self, node: SyntaxNode, scope: Scope, *expected: str) -> Run:
         code = self.compile(node, scope)
         if code.type not in (DYN, *expected):
             raise CompilationFailed(f"expected type '{' or '.join(expected)}' but found '{code.type}'", node.position)
         return code.run
 
-    def _choice(self, node: Node, scope: Scope) -> Code:
+    def _choice(self, node: SyntaxNode, scope: Scope) -> Code:
         test = self._condition(node.children[0], scope)
         (then, one), (otherwise, other) = (self.compile(each, scope) for each in node.children[1:])
         if one != other and not {one, other} & {DYN, "null_type"}:
@@ -114,7 +114,7 @@ class _Compiler:
 
     # -- lists, maps and objects --------------------------------------------------------------------------------
 
-    def _entry(self, entry: Node, scope: Scope) -> Callable[[Variables], Optional]:
+    def _entry(self, entry: SyntaxNode, scope: Scope) -> Callable[[Variables], Optional]:
         """Compile the value of an entry as one that may be absent."""
         if entry.value:
             optional = self._typed(entry.children[-1], scope, Optional.TYPE)
@@ -122,11 +122,11 @@ class _Compiler:
         run = self.compile(entry.children[-1], scope).run
         return lambda variables: Optional(run(variables))
 
-    def _list(self, node: Node, scope: Scope) -> Code:
+    def _list(self, node: SyntaxNode, scope: Scope) -> Code:
         entries = [self._entry(each, scope) for each in node.children]
         return Code(lambda variables: [item.value for run in entries if (item := run(variables)).has_value], "list")
 
-    def _map(self, node: Node, scope: Scope) -> Code:
+    def _map(self, node: SyntaxNode, scope: Scope) -> Code:
         if node.kind == "map":
             keys = [self.compile(entry.children[0], scope).run for entry in node.children]
         elif self._makes_objects and node.value.partition(".")[0] in _OBJECT_TYPES:
@@ -145,14 +145,14 @@ class _Compiler:
 
     # -- calls --------------------------------------------------------------------------------------------------
 
-    def _method(self, node: Node, scope: Scope) -> Code:
+    def _method(self, node: SyntaxNode, scope: Scope) -> Code:
         receiver, *arguments = node.children
         qualified = f"{dotted_name(receiver)}.{node.value}"
         if qualified == "cel.bind" and len(arguments) == 3:
             return self._bind(arguments, scope)
         if qualified in ("math.greatest", "math.least") and len(arguments) > 1:
-            entries = tuple(Node("entry", each.position, False, (each,)) for each in arguments)
-            arguments = [Node("list", node.position, None, entries)]
+            entries = tuple(SyntaxNode("entry", each.position, False, (each,)) for each in arguments)
+            arguments = [SyntaxNode("list", node.position, None, entries)]
         if (qualified, False) in library.OVERLOADS:
             return self._call(node, qualified, arguments, scope, is_method=False)
         match node.value, len(arguments):
@@ -164,7 +164,9 @@ class _Compiler:
                 return self._loop(MACROS[form], node, scope)
         return self._call(node, node.value, node.children, scope, is_method=True)
 
-    def _call(self, node: Node, name: str, arguments: Sequence[Node], scope: Scope, *, is_method: bool) -> Code:
+    def _call(
+        self, node: SyntaxNode, name: str, arguments: Sequence[SyntaxNode], scope: Scope, *, is_method: bool
+    ) -> Code:
         codes = [self.compile(each, scope) for each in arguments]
         if (name, is_method) not in library.OVERLOADS:
             raise _undeclared(node, name)
@@ -177,7 +179,7 @@ class _Compiler:
 
     # -- what binds variables, or leaves an argument out --------------------------------------------------------
 
-    def _declare(self, names: Sequence[Node], scope: Scope) -> tuple[tuple[int, ...], dict[str, Code]]:
+    def _declare(self, names: Sequence[SyntaxNode], scope: Scope) -> tuple[tuple[int, ...], dict[str, Code]]:
         """Return the places of new variables, and the scope that has them."""
         slots, inner = tuple(range(self._slots, self._slots + len(names))), dict(scope)
         self._slots += len(names)
@@ -189,7 +191,7 @@ class _Compiler:
             raise CompilationFailed(f"duplicate variable name: {names[0].value}", names[-1].position)
         return slots, inner
 
-    def _loop(self, macro: Macro, node: Node, scope: Scope) -> Code:
+    def _loop(self, macro: Macro, node: SyntaxNode, scope: Scope) -> Code:
         container = self._typed(node.children[0], scope, "list", "map")
         slots, inner = self._declare(node.children[1 : 1 + macro.variable_count], scope)
         before = self._nodes
@@ -205,7 +207,7 @@ class _Compiler:
 
         return Code(run, macro.result_type)
 
-    def _bind(self, arguments: Sequence[Node], scope: Scope) -> Code:
+    def _bind(self, arguments: Sequence[SyntaxNode], scope: Scope) -> Code:
         """Compile ``cel.bind``. Its value is computed when it is first read: one that is not read may be an error."""
         (slot,), inner = self._declare(arguments[:1], scope)
         value = self.compile(arguments[1], scope)
@@ -223,7 +225,7 @@ class _Compiler:
 
         return Code(run, body.type)
 
-    def _alternative(self, node: Node, scope: Scope) -> Code:
+    def _alternative(self, node: SyntaxNode, scope: Scope) -> Code:
         first, second = self._typed(node.children[0], scope, Optional.TYPE), self.compile(node.children[1], scope).run
         unwraps = node.value == "orValue"
 
@@ -235,7 +237,7 @@ class _Compiler:
 
         return Code(run, DYN if unwraps else Optional.TYPE)
 
-    def _optional_map(self, node: Node, scope: Scope) -> Code:
+    def _optional_map(self, node: SyntaxNode, scope: Scope) -> Code:
         first = self._typed(node.children[0], scope, Optional.TYPE)
         (slot,), inner = self._declare(node.children[1:2], scope)
         transform = self.compile(node.children[2], inner).run
@@ -284,11 +286,11 @@ def _checked_optional(value: Any) -> Optional:
     return value
 
 
-def _undeclared(node: Node, name: str) -> CompilationFailed:
+def _undeclared(node: SyntaxNode, name: str) -> CompilationFailed:
     return CompilationFailed(f"undeclared reference to '{name}' (in container '')", node.position)
 
 
-def _no_overload(node: Node, name: str, types: Sequence[str]) -> CompilationFailed:
+def _no_overload(node: SyntaxNode, name: str, types: Sequence[str]) -> CompilationFailed:
     return CompilationFailed(
         f"found no matching overload for '{name}' applied to '({', '.join(types)})'", node.position
     )

@@ -15,7 +15,7 @@ _PRECEDENCE = {
 }
 
 
-class Node(NamedTuple):
+class SyntaxNode(NamedTuple):
     """Hold one part of an expression.
 
     | kind | value | children |
@@ -35,15 +35,15 @@ class Node(NamedTuple):
     ]  # fmt: skip
     position: int
     value: Any = None
-    children: tuple[Node, ...] = ()
+    children: tuple[SyntaxNode, ...] = ()
 
 
-def parse(text: str) -> Node:
+def parse(text: str) -> SyntaxNode:
     """Return the tree of an expression. Raises CompilationFailed, and RecursionError for one that is too deep."""
     return _Parser(text).whole()
 
 
-def dotted_name(node: Node) -> str:
+def dotted_name(node: SyntaxNode) -> str:
     """Return the text of a node such as ``a.b.c``, or "" for any other."""
     parts = []
     while node.kind == "field":
@@ -57,21 +57,21 @@ class _Parser:
         self._tokens = tokens(text)
         self._next = next(self._tokens)
 
-    def whole(self) -> Node:
+    def whole(self) -> SyntaxNode:
         node = self._expression()
         if self._next.kind != "end":
             raise self._unexpected("<EOF>")
         return node
 
-    def _expression(self) -> Node:
+    def _expression(self) -> SyntaxNode:
         condition, position = self._binary(1), self._next.position
         if not self._takes("?"):
             return condition
         then = self._binary(1)
         self._expect(":")
-        return Node("choice", position, None, (condition, then, self._expression()))
+        return SyntaxNode("choice", position, None, (condition, then, self._expression()))
 
-    def _binary(self, lowest: int) -> Node:
+    def _binary(self, lowest: int) -> SyntaxNode:
         left = self._unary()
         while self._next.kind == "mark" and (level := _PRECEDENCE.get(self._next.text, 0)) >= lowest:
             operator = self._take()
@@ -79,40 +79,40 @@ class _Parser:
             if operator.text in ("&&", "||"):
                 while self._takes(operator.text):
                     operands.append(self._binary(level + 1))
-                left = Node("logic", operator.position, operator.text, tuple(operands))
+                left = SyntaxNode("logic", operator.position, operator.text, tuple(operands))
             else:
                 name = "@in" if operator.text == "in" else f"_{operator.text}_"
-                left = Node("call", operator.position, name, tuple(operands))
+                left = SyntaxNode("call", operator.position, name, tuple(operands))
         return left
 
-    def _unary(self) -> Node:
+    def _unary(self) -> SyntaxNode:
         position = self._next.position
         if self._takes("!"):
-            return Node("call", position, "!_", (self._unary(),))
+            return SyntaxNode("call", position, "!_", (self._unary(),))
         if not self._takes("-"):
             return self._members(self._primary())
         if type(self._next.value) in (int, float):
             return self._members(_literal(-self._take().value, position))
-        return Node("call", position, "-_", (self._unary(),))
+        return SyntaxNode("call", position, "-_", (self._unary(),))
 
-    def _members(self, node: Node) -> Node:
+    def _members(self, node: SyntaxNode) -> SyntaxNode:
         while True:
             position = self._next.position
             if self._takes("."):
                 is_optional, name = self._takes("?"), self._field_name()
                 if not is_optional and self._takes("("):
-                    node = Node("method", position, name, (node, *self._sequence(self._expression, ")")))
+                    node = SyntaxNode("method", position, name, (node, *self._sequence(self._expression, ")")))
                 else:
-                    node = Node("optional_field" if is_optional else "field", position, name, (node,))
+                    node = SyntaxNode("optional_field" if is_optional else "field", position, name, (node,))
             elif self._takes("["):
-                node = Node("call", position, "_[?_]" if self._takes("?") else "_[_]", (node, self._expression()))
+                node = SyntaxNode("call", position, "_[?_]" if self._takes("?") else "_[_]", (node, self._expression()))
                 self._expect("]")
             elif self._next.text == "{" and (name := dotted_name(node)) and self._takes("{"):
-                node = Node("object", position, name, self._sequence(self._object_entry, "}"))
+                node = SyntaxNode("object", position, name, self._sequence(self._object_entry, "}"))
             else:
                 return node
 
-    def _primary(self) -> Node:
+    def _primary(self) -> SyntaxNode:
         position = self._next.position
         if self._next.kind == "literal":
             return _literal(self._take().value, position)
@@ -121,31 +121,31 @@ class _Parser:
             self._expect(")")
             return node
         if self._takes("["):
-            return Node("list", position, None, self._sequence(self._list_entry, "]"))
+            return SyntaxNode("list", position, None, self._sequence(self._list_entry, "]"))
         if self._takes("{"):
-            return Node("map", position, None, self._sequence(self._map_entry, "}"))
+            return SyntaxNode("map", position, None, self._sequence(self._map_entry, "}"))
         self._takes(".")
         if self._next.kind != "word":
             raise self._unexpected("a value")
         name = self._take().text
         if self._takes("("):
-            return Node("call", position, name, self._sequence(self._expression, ")"))
-        return Node("name", position, name)
+            return SyntaxNode("call", position, name, self._sequence(self._expression, ")"))
+        return SyntaxNode("name", position, name)
 
-    def _list_entry(self) -> Node:
-        return Node("entry", self._next.position, self._takes("?"), (self._expression(),))
+    def _list_entry(self) -> SyntaxNode:
+        return SyntaxNode("entry", self._next.position, self._takes("?"), (self._expression(),))
 
-    def _map_entry(self) -> Node:
+    def _map_entry(self) -> SyntaxNode:
         position, is_optional, key = self._next.position, self._takes("?"), self._expression()
         self._expect(":")
-        return Node("entry", position, is_optional, (key, self._expression()))
+        return SyntaxNode("entry", position, is_optional, (key, self._expression()))
 
-    def _object_entry(self) -> Node:
+    def _object_entry(self) -> SyntaxNode:
         position, is_optional, name = self._next.position, self._takes("?"), self._field_name()
         self._expect(":")
-        return Node("entry", position, is_optional, (Node("literal", position, name), self._expression()))
+        return SyntaxNode("entry", position, is_optional, (SyntaxNode("literal", position, name), self._expression()))
 
-    def _sequence(self, read: Callable[[], Node], end: str) -> tuple[Node, ...]:
+    def _sequence(self, read: Callable[[], SyntaxNode], end: str) -> tuple[SyntaxNode, ...]:
         nodes = []
         while not self._takes(end):
             nodes.append(read())
@@ -179,7 +179,7 @@ class _Parser:
         return CompilationFailed(message, self._next.position)
 
 
-def _literal(value: Any, position: int) -> Node:
+def _literal(value: Any, position: int) -> SyntaxNode:
     if type(value) is int and not INT_MIN <= value <= INT_MAX:
         raise CompilationFailed("invalid int literal", position)
-    return Node("literal", position, value)
+    return SyntaxNode("literal", position, value)
