@@ -13,7 +13,6 @@ from orchestr8.api.cluster.flow_control import (
     PolicyRulesWithSubjects,
     PriorityLevelConfiguration,
     QueuingConfiguration,
-    Subject,
 )
 from orchestr8.master.apiserver.aggregation.requests import attributes
 from orchestr8.master.apiserver.fairness.queues import ConfiguredLevel, PriorityLevel, RequestFlow
@@ -71,7 +70,7 @@ def _asked(request: Request, target: ResourceTarget | None) -> Attributes:
 
 
 def _matches(rules: PolicyRulesWithSubjects, identity: Identity, asked: Attributes) -> bool:
-    if not any(_is_subject(subject, identity) for subject in rules.subjects):
+    if not _is_about(rules, identity):
         return False
     if not asked.resource:
         return any(
@@ -87,14 +86,13 @@ def _matches(rules: PolicyRulesWithSubjects, identity: Identity, asked: Attribut
     )
 
 
-def _is_subject(subject: Subject, identity: Identity) -> bool:
-    if subject.user is not None:
-        return subject.user.name in ("*", identity.user)
-    if subject.group is not None:
-        return subject.group.name in ("*", *identity.groups)
-    account, (prefix, _, name) = subject.service_account, identity.user.rpartition(":")
+def _is_about(rules: PolicyRulesWithSubjects, identity: Identity) -> bool:
+    prefix, _, name = identity.user.rpartition(":")
+    accounts = (each.service_account for each in rules.subjects if each.service_account is not None)
     return (
-        account is not None and prefix == f"system:serviceaccount:{account.namespace}" and account.name in ("*", name)
+        any(each.user is not None and each.user.name in ("*", identity.user) for each in rules.subjects)
+        or any(each.group is not None and each.group.name in ("*", *identity.groups) for each in rules.subjects)
+        or any(prefix == f"system:serviceaccount:{each.namespace}" and each.name in ("*", name) for each in accounts)
     )
 
 
