@@ -73,7 +73,9 @@ async def test_a_pod_without_its_policy_is_found(autojump_clock: MockClock) -> N
         for worker in world.workers.values():
             worker.kernel.policies = PodPolicies()
         assert await checks.no_pod_without_its_policy(world)
-        assert [line for line in await checks.converged(world) if "policies in force" in line]
+        with trio.fail_after(1):  # a write may be under way, and then nothing else is compared
+            while not any("policies in force" in line for line in await checks.converged(world)):  # noqa: ASYNC110
+                await trio.sleep(0.01)
 
 
 async def test_a_lost_write_is_found(autojump_clock: MockClock) -> None:
