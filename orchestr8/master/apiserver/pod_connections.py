@@ -41,8 +41,8 @@ async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int
     Only for Services that an administrator has named, since an endpoint may be any address that a master reaches.
     Raises Unavailable, which names the Service or pod, and OSError.
     """
-    called = f"service {namespace}/{name}"
-    failure, view = f"{called} has no ready endpoint for port {port}", deps.store.view()
+    called = f'service "{name}"'
+    failure, view = f"no endpoints available for {called}", deps.store.view()
     service = view.get(Service, namespace, name)
     if service is None:
         raise Unavailable(f"{called} not found")
