@@ -1,13 +1,19 @@
-"""Which files are static pods, and by what a static pod is known."""
+"""Which files are static pods, by what a static pod is known, and that it needs no master."""
 
 from __future__ import annotations
 
 import json
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+from orchestr8.worker.agent.context import AgentSettings
+from orchestr8.worker.agent.node import static_pods
 from orchestr8.worker.agent.node.static_pods import pods_of_files
+from tests.unit.worker.agent import world
 
 
 def manifest(name: str = "web", container: Any = None, **spec: Any) -> bytes:
@@ -59,3 +65,29 @@ def test_a_wrong_file_is_named_and_spoils_no_other(data: bytes, words: str) -> N
     pods, problems = pods_of_files({"a.yaml": manifest(), "b.yaml": data}, "w1")
     assert [pod.metadata.name for pod in pods.values()] == ["web-w1"]
     assert problems.keys() == {"b.yaml"} and words in problems["b.yaml"]
+
+
+async def test_a_static_pod_starts_and_ends_while_no_master_answers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(world, "AgentSettings", partial(AgentSettings, static_pod_dir=str(tmp_path)))
+    monkeypatch.setattr(static_pods, "_LOOK_SECONDS", 0.05)
+    data = manifest(container={"image": world.IMAGE, "command": list(world.container().command)})
+    (uid,) = pods_of_files({"web.json": data}, "w1")[0]
+
+    async def until_running(count: int) -> None:
+        with trio.fail_after(30):
+            while len(await w.running(uid)) != count:  # noqa: ASYNC110 - nothing tells of it without a master
+                await trio.sleep(0.05)
+
+    async with world.world() as w:
+        w.cluster.put(world.pod("other"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-other"))
+        for name in ("m1", "m2"):
+            await w.stop_master(name)
+        await trio.Path(tmp_path / ".web.json.swp").write_bytes(manifest("hidden"))
+        await trio.Path(tmp_path / "web.json").write_bytes(data)
+        await until_running(1)
+        assert len(await w.runtime.list_sandboxes()) == 2
+        await trio.Path(tmp_path / "web.json").unlink()
+        await until_running(0)
