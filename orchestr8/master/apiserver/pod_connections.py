@@ -41,7 +41,7 @@ async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int
     Only for Services that an administrator has named, since an endpoint may be any address that a master reaches.
     Raises Unavailable, which names the Service or pod, and OSError.
     """
-    called = f'service "{name}"'
+    called = f'service "{name}"'  # installers wait for a webhook as long as they read these words of Kubernetes
     failure, view = f"no endpoints available for {called}", deps.store.view()
     service = view.get(Service, namespace, name)
     if service is None:
