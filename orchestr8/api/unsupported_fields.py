@@ -87,7 +87,6 @@ _POD = (
         "securityContext.supplementalGroupsPolicy", "refuse", "groups of the image count", _other_than("Merge")
     ),
     UnsupportedField("securityContext.seLinuxChangePolicy", "warn", _SELINUX),
-    UnsupportedField("schedulerName", "warn", "there is one scheduler", _other_than("default-scheduler")),
     UnsupportedField("evictionResponders", "warn", "evictions are not announced"),
     UnsupportedField("schedulingGroup", "warn", "pods are scheduled one by one"),
     *(UnsupportedField(f"volumes[].{source}", "refuse", "volumes of this kind are not mounted") for source in _SOURCES),

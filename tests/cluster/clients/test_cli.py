@@ -161,9 +161,11 @@ def test_every_complaint_about_an_object_is_shown(cli: Program) -> None:
 
 
 def test_a_field_without_effect_is_named_in_a_warning(cli: Program) -> None:
-    result = cli("apply", "-f", "-", stdin=_text(pod("p", schedulerName="other")))
+    result = cli(
+        "apply", "-f", "-", stdin=_text(pod("p", schedulerName="other", schedulingGroup={"podGroupName": "a"}))
+    )
     assert result.stdout == "pod/p created\n"
-    assert re.search(r"^warning: spec\.schedulerName", result.stderr, re.MULTILINE), result.stderr
+    assert re.search(r"^warning: spec\.schedulingGroup", result.stderr, re.MULTILINE), result.stderr
 
 
 def test_a_file_that_is_no_manifest_is_told_with_its_line(cli: Program, tmp_path: Path) -> None:

@@ -129,7 +129,9 @@ def test_an_invalid_object_is_refused_with_every_complaint(kubectl: Program) -> 
 
 
 def test_a_field_without_effect_is_named_in_a_warning(kubectl: Program) -> None:
-    output = kubectl("apply", "-f", "-", stdin=json.dumps(pod("p", schedulerName="other"))).stderr
+    output = kubectl(
+        "apply", "-f", "-", stdin=json.dumps(pod("p", schedulerName="other", schedulingGroup={"podGroupName": "a"}))
+    ).stderr
     assert "Warning: spec." in output
 
 

@@ -47,7 +47,8 @@ def test_what_would_be_unsafe_to_ignore_is_refused(spec: dict[str, Any], path: s
 
 
 def test_what_has_no_effect_is_named_in_a_warning() -> None:
-    assert judged("Pod", pod(schedulerName="mine")) == (["spec.schedulerName"], [])
+    assert judged("Pod", pod(schedulerName="mine")) == ([], [])
+    assert judged("Pod", pod(schedulingGroup={"podGroupName": "a"})) == (["spec.schedulingGroup"], [])
     label = {"seLinuxOptions": {"type": "spc_t"}}
     assert judged("Pod", pod(securityContext=label)) == (["spec.securityContext.seLinuxOptions"], [])
     assert judged("Pod", container(securityContext=label)) == ([f"{C}.securityContext.seLinuxOptions"], [])
@@ -82,9 +83,9 @@ def test_what_is_run_passes_in_silence(spec: dict[str, Any]) -> None:
 
 
 def test_a_template_is_judged_under_its_own_path_and_the_warning_says_why() -> None:
-    template = {"spec": pod(schedulerName="mine", os={"name": "windows"})}
+    template = {"spec": pod(schedulingGroup={"podGroupName": "a"}, os={"name": "windows"})}
     warnings, refusals = find_unsupported(codec.from_builtins("Deployment", {"spec": {"template": template}}))
-    assert warnings == ("spec.template.spec.schedulerName has no effect on orchestr8: there is one scheduler",)
+    assert warnings == ("spec.template.spec.schedulingGroup has no effect on orchestr8: pods are scheduled one by one",)
     assert [cause.field for cause in refusals] == ["spec.template.spec.os.name"]
     assert refusals[0].reason == "FieldValueForbidden"
 
