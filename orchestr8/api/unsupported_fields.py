@@ -16,7 +16,6 @@ import msgspec
 from orchestr8.api import codec
 from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.meta import Object
-from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage import volume_rules
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -124,10 +123,6 @@ _INIT_CONTAINER = (
 )
 _MAIN_CONTAINER = (UnsupportedField("restartPolicy", "warn", "the pod's restartPolicy decides"),)
 
-_SERVICE = (
-    UnsupportedField("ports[].protocol", "refuse", "only TCP and UDP are forwarded", lambda value: value == "SCTP"),
-)
-
 _CLAIM = (
     UnsupportedField("volumeMode", "refuse", "volumes are folders, not raw devices", _other_than("Filesystem")),
     UnsupportedField("dataSource", "refuse", "volumes cannot be made from others; see `orchestr8 volume restore`"),
@@ -169,7 +164,6 @@ _JOB = (
     UnsupportedField("scheduling", "warn", "pods are scheduled one by one"),
     *_with_prefix("template.spec.", NOT_RUN_POD),
 )
-NOT_RUN_SERVICE: tuple[UnsupportedField, ...] = _SERVICE
 
 
 def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
@@ -189,8 +183,6 @@ def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
             return _apply_rules(_CLAIM, obj.spec, "spec")
         case PersistentVolume():
             return _apply_rules(_PERSISTENT_VOLUME, obj.spec, "spec")
-        case Service():
-            return _apply_rules(NOT_RUN_SERVICE, obj.spec, "spec")
     return (), ()
 
 

@@ -8,10 +8,9 @@ import pytest
 
 from orchestr8.api import codec
 from orchestr8.api.defaults import apply_defaults
-from orchestr8.api.network.service import ServiceSpec
 from orchestr8.api.pods.pod import Container, PodSpec, Volume
 from orchestr8.api.shape import Shape, fields_of
-from orchestr8.api.unsupported_fields import NOT_RUN_POD, NOT_RUN_SERVICE, find_unsupported
+from orchestr8.api.unsupported_fields import NOT_RUN_POD, find_unsupported
 
 CONTAINER = {"name": "c", "image": "i:1"}
 
@@ -96,23 +95,20 @@ def test_a_host_port_on_loopback_is_named() -> None:
     assert judged("Pod", container(ports=ports)) == (named, [])
 
 
-def test_a_service_is_judged_too() -> None:
-    assert judged("Service", {"type": "LoadBalancer", "ports": [{"port": 80}]}) == ([], [])
-    assert judged("Service", {"ports": [{"port": 80, "protocol": "SCTP"}]}) == ([], ["spec.ports[0].protocol"])
-    assert judged("Service", {"ports": [{"port": 80}]}) == ([], [])
+def test_a_service_may_have_every_protocol() -> None:
+    assert judged("Service", {"ports": [{"port": 80, "protocol": "SCTP"}]}) == ([], [])
 
 
 def test_every_rule_names_a_field_that_exists() -> None:
-    for rules, cls in ((NOT_RUN_POD, PodSpec), (NOT_RUN_SERVICE, ServiceSpec)):
-        for rule in rules:
-            shape = Shape(form="object", cls=cls)
-            for step in rule.path.replace("[]", ".[]").split("."):
-                if step == "[]":
-                    assert shape.item is not None, rule.path
-                    shape = shape.item
-                else:
-                    assert shape.cls is not None, rule.path
-                    shape = fields_of(shape.cls)[step].shape
+    for rule in NOT_RUN_POD:
+        shape = Shape(form="object", cls=PodSpec)
+        for step in rule.path.replace("[]", ".[]").split("."):
+            if step == "[]":
+                assert shape.item is not None, rule.path
+                shape = shape.item
+            else:
+                assert shape.cls is not None, rule.path
+                shape = fields_of(shape.cls)[step].shape
 
 
 @pytest.mark.parametrize(
