@@ -25,9 +25,12 @@ _PACKAGES = {
 # Several groups have one of that name.
 _SPELLED = {
     "APIServiceReference": "ServiceReference",
+    "CSITokenRequest": "TokenRequest",
+    "ContainerResourceClaim": "ResourceClaim",
     "ConversionClientConfig": "WebhookClientConfig",
     "ConversionServiceReference": "ServiceReference",
     "EventsV1Event": "Event",
+    "FlowSubject": "Subject",
     "SliceEndpointPort": "EndpointPort",
 }
 

@@ -30,8 +30,8 @@ UNSET = "<unset>"
 _NODE_ID_BYTES = 256
 
 
-class TokenRequest(ApiStruct, frozen=True, kw_only=True):
-    """A TokenRequest asks for a token of the pod's service account on behalf of a driver."""
+class CSITokenRequest(ApiStruct, frozen=True, kw_only=True):
+    """A CSITokenRequest asks for a token of the pod's service account on behalf of a driver."""
 
     audience: Annotated[str, about("Who may accept the token; empty: this cluster's API.")] = always("")
     expiration_seconds: Annotated[Int64 | None, about("How long the token is good.", zero_matters=True)] = None
@@ -68,7 +68,7 @@ class CSIDriverSpec(ApiStruct, frozen=True, kw_only=True):
     storage_capacity: Annotated[
         bool | None, about("Whether the driver publishes CSIStorageCapacity objects.", zero_matters=True)
     ] = None
-    token_requests: Annotated[tuple[TokenRequest, ...], about("Tokens of the pod that the driver gets.")] = ()
+    token_requests: Annotated[tuple[CSITokenRequest, ...], about("Tokens of the pod that the driver gets.")] = ()
     volume_lifecycle_modes: Annotated[tuple[str, ...], about("Persistent, Ephemeral or both.", list_type="set")] = ()
 
 

@@ -45,7 +45,7 @@ CLIENT_NAMES = {
 # The same name in another group.
 CLIENT_NAMES_BY_CLASS: dict[type[ApiStruct], str] = {
     claims.ResourceClaim: "ResourceV1ResourceClaim",
-    csi.TokenRequest: "StorageV1TokenRequest",
+    csi.CSITokenRequest: "StorageV1TokenRequest",
     flow_control.Subject: "FlowcontrolV1Subject",
 }
 CLIENT_SCALARS = {

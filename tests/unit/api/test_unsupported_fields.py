@@ -165,6 +165,7 @@ RUN_POD = {
     "resources",
     "restartPolicy",
     "runtimeClassName",
+    "schedulerName",
     "schedulingGates",
     "securityContext",
     "serviceAccount",
