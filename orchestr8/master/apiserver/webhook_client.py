@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import urlsplit
@@ -20,11 +20,10 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.admission.webhooks import ServiceReference, WebhookClientConfig
-from orchestr8.api.network.service import Service
+from orchestr8.api.admission.webhooks import WebhookClientConfig
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.pod_connections import PodStream, ready_endpoints, start_tls
+from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
 
 _RECEIVE_BYTES = 64 * 1024
 _SHOWN_BYTES = 2_048  # of the body of a failure
@@ -160,31 +159,5 @@ async def connect_to_webhook(deps: ApiDeps, client: WebhookClientConfig) -> Asyn
         return
     service = client.service
     host = f"{service.name}.{service.namespace}.svc"
-    async with _connect_to_service(deps, service) as plain:
+    async with connect_to_service(deps, service.namespace, service.name, service.port or 443) as plain:
         yield WebhookConnection(await start_tls(plain, context, host), host, service.path or "/")
-
-
-@asynccontextmanager
-async def _connect_to_service(deps: ApiDeps, reference: ServiceReference) -> AsyncIterator[trio.abc.Stream]:
-    """Connect to the first ready endpoint of the Service that can be reached."""
-    name = f'service "{reference.name}"'
-    failure, view = f"no endpoints available for {name}", deps.store.view()
-    service = view.get(Service, reference.namespace, reference.name)
-    if service is None:
-        raise Unavailable(f"{name} not found")
-    port_names = {port.name or "" for port in service.spec.ports if port.port == reference.port}
-    async with AsyncExitStack() as connections:
-        for endpoint, port in list(ready_endpoints(view, service, port_names)):
-            pod, node = endpoint.target_ref, endpoint.node_name
-            if pod is None or pod.kind != "Pod" or not node:
-                yield await connections.enter_async_context(await trio.open_tcp_stream(endpoint.addresses[0], port))
-                return
-            opening = deps.sessions.open_stream(node, "pod.port_forward", {"uid": pod.uid, "port": port})
-            try:
-                forwarded = await connections.enter_async_context(opening)
-            except Orchestr8Error as error:
-                failure = f"{name}: pod {pod.name} on node {node}: {error.message}"
-                continue
-            yield PodStream(forwarded)
-            return
-    raise Unavailable(failure)

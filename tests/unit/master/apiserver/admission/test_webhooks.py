@@ -154,7 +154,8 @@ async def test_a_webhook_behind_a_service_is_reached_through_the_worker_of_its_p
         api.deps.sessions.open_stream = open_stream  # type: ignore[method-assign]
         await api.made("POST", VALIDATING, configuration(hook.client(name="hook", namespace="default")))
         await api.made("POST", CONFIG_MAPS, config_map())
-    assert opened == [("w1", "pod.port_forward", {"uid": "uid-1", "port": 8443})] and len(hook.asked) == 1
+    assert opened == [("w1", "pod.port_forward", {"uid": "uid-1", "port": 8443, "address": "10.70.0.2"})]
+    assert len(hook.asked) == 1
 
 
 class _Forwarded:
