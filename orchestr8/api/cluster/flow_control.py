@@ -32,8 +32,8 @@ class ServiceAccountSubject(ApiStruct, frozen=True, kw_only=True):
     namespace: Annotated[str, about("Namespace of the account.")] = always("")
 
 
-class Subject(ApiStruct, frozen=True, kw_only=True):
-    """A Subject says whose requests a rule is about."""
+class FlowSubject(ApiStruct, frozen=True, kw_only=True):
+    """A FlowSubject says whose requests a rule is about."""
 
     group: Annotated[GroupSubject | None, about("The group, if the kind is Group.")] = None
     kind: Annotated[str, about("User, Group or ServiceAccount.")] = always("")
@@ -69,7 +69,7 @@ class PolicyRulesWithSubjects(ApiStruct, frozen=True, kw_only=True):
 
     non_resource_rules: Annotated[tuple[NonResourcePolicyRule, ...], about("Rules for paths that are no objects.")] = ()
     resource_rules: Annotated[tuple[ResourcePolicyRule, ...], about("Rules for objects.")] = ()
-    subjects: Annotated[tuple[Subject, ...], about("Who asks.")] = always(())
+    subjects: Annotated[tuple[FlowSubject, ...], about("Who asks.")] = always(())
 
 
 class FlowDistinguisherMethod(ApiStruct, frozen=True, kw_only=True):

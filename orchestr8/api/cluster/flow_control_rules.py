@@ -8,13 +8,13 @@ from orchestr8.api import syntax
 from orchestr8.api.cluster.flow_control import (
     EXEMPT,
     FlowSchema,
+    FlowSubject,
     LimitedPriorityLevelConfiguration,
     NonResourcePolicyRule,
     PolicyRulesWithSubjects,
     PriorityLevelConfiguration,
     QueuingConfiguration,
     ResourcePolicyRule,
-    Subject,
 )
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.common_rules import (
@@ -77,7 +77,7 @@ def _check_rules(errors: FieldErrors, path: str, rules: PolicyRulesWithSubjects)
         _check_path_rule(errors, item_path, path_rule)
 
 
-def _check_subject(errors: FieldErrors, path: str, subject: Subject) -> None:
+def _check_subject(errors: FieldErrors, path: str, subject: FlowSubject) -> None:
     details = {
         "Group": ("group", subject.group),
         "ServiceAccount": ("serviceAccount", subject.service_account),

@@ -46,7 +46,7 @@ CLIENT_NAMES = {
 CLIENT_NAMES_BY_CLASS: dict[type[ApiStruct], str] = {
     claims.ResourceClaim: "ResourceV1ResourceClaim",
     csi.CSITokenRequest: "StorageV1TokenRequest",
-    flow_control.Subject: "FlowcontrolV1Subject",
+    flow_control.FlowSubject: "FlowcontrolV1Subject",
 }
 CLIENT_SCALARS = {
     "string": "str",
