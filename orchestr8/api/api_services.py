@@ -124,6 +124,7 @@ def _api_service_row(api_service: APIService, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=APIService,
+        level=2,
         categories=("api-extensions",),
         namespaced=False,
         subresources=(STATUS,),

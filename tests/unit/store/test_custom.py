@@ -50,4 +50,4 @@ def test_what_is_no_object_of_its_key_is_refused(key: Key, data: bytes) -> None:
 
 
 def test_masters_that_do_not_know_custom_kinds_refuse_them_alike() -> None:
-    assert put(State(kinds.LEVEL - 1), Key(NAME, "default", "a"), JSON) == "NotFound"
+    assert put(State(kinds.level_of(NAME) - 1), Key(NAME, "default", "a"), JSON) == "NotFound"
