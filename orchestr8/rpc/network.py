@@ -191,11 +191,8 @@ def _drop_when_stalled(tcp: trio.SocketStream) -> None:
 def peer_of(stream: TlsStream, address: str) -> RpcPeer:
     """Return the peer that the verified certificate of the other side names. Only O= of masters and nodes count as
     roles; those of people and programs do not."""
-    certificate = stream.getpeercert() or {}
-    subject = [pair for part in certificate.get("subject", ()) for pair in part]
-    name = next((value for key, value in subject if key == "commonName"), "")
-    roles = frozenset(value for key, value in subject if key == "organizationName" and value in (MASTERS, NODES))
-    return RpcPeer(name=name, roles=roles, address=address)
+    name, organizations = stream.peer_subject() or ("", ())
+    return RpcPeer(name=name, roles=frozenset(organizations) & {MASTERS, NODES}, address=address)
 
 
 def split_address(address: str) -> tuple[str, int]:

@@ -15,6 +15,8 @@ from typing import Any
 
 import trio
 
+from orchestr8.clock import Clock
+
 _READ_BYTES = 64 * 1024
 _PIECE_BYTES = 256 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
 _NOTHING = memoryview(b"")
@@ -83,6 +85,18 @@ class TlsStream(trio.abc.Stream):
 
     def getpeercert(self) -> dict[str, Any] | None:
         return self._tls.getpeercert()
+
+    def peer_subject(self) -> tuple[str, tuple[str, ...]] | None:
+        """Return common name and organizations of the verified certificate; None without one, or if it has expired.
+
+        A client that resumes a session shows no certificate: OpenSSL takes it from the ticket, and checks nothing.
+        """
+        certificate = self.getpeercert()
+        if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) < Clock().now().timestamp():
+            return None
+        subject = [pair for part in certificate.get("subject", ()) for pair in part]
+        name = next((value for key, value in subject if key == "commonName"), "")
+        return name, tuple(value for key, value in subject if key == "organizationName")
 
     # -- receiving ---------------------------------------------------------------------------------------------
     async def receive_some(self, max_bytes: int | None = None) -> bytes:

@@ -18,7 +18,6 @@ from contextlib import contextmanager, suppress
 import trio
 
 from orchestr8 import limits
-from orchestr8.clock import Clock
 from orchestr8.errors import TooManyRequests
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -127,7 +126,8 @@ class HttpServer:
         with self._strangers.accept(remote, limits.HTTP_UNAUTHENTICATED_CONNECTIONS) as on_authenticated:
             stream = TlsStream(tcp, tls, server_side=True)
             if await self._handshake(stream):
-                await self.serve(stream, _certificate(stream), remote, on_authenticated)
+                subject = stream.peer_subject()
+                await self.serve(stream, ClientCertificate(*subject) if subject else None, remote, on_authenticated)
 
     async def _handshake(self, stream: TlsStream) -> bool:
         """Return whether the handshake has succeeded; otherwise the connection is closed."""
@@ -225,18 +225,3 @@ def _enable_keepalive(tcp: trio.SocketStream) -> str:
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 2)
     return str(tcp.socket.getpeername()[0])
-
-
-def _certificate(stream: TlsStream) -> ClientCertificate | None:
-    """Return the subject of the verified client certificate; None without one, or if it has expired since.
-
-    A client that resumes a session shows no certificate: OpenSSL takes it from the ticket, and checks nothing.
-    """
-    certificate = stream.getpeercert()
-    if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) < Clock().now().timestamp():
-        return None
-    subject = [pair for part in certificate.get("subject", ()) for pair in part]
-    return ClientCertificate(
-        common_name=next((value for key, value in subject if key == "commonName"), ""),
-        organizations=tuple(value for key, value in subject if key == "organizationName"),
-    )
