@@ -87,6 +87,8 @@ def from_put(key: Key, data: bytes, revision: int, decoded: DecodedCache, level:
     """
     _check_depth(data)
     if kinds.level_of(key.kind) > level:
+        if (key.kind, level) == ("APIService", 1):  # masters of that level know the kind, and compute its objects
+            raise BadRequest(f"{key.kind} objects are answered, never stored")
         raise NotFound(f"no kind {key.kind!r} is served here")
     obj = _decode(key.kind, data)
     kind = kinds.by_name(key.kind)
