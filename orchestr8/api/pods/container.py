@@ -110,8 +110,8 @@ class ContainerPort(ApiStruct, frozen=True, kw_only=True):
     protocol: Annotated[str | None, about("TCP, UDP or SCTP.", default="TCP")] = None
 
 
-class ResourceClaim(ApiStruct, frozen=True, kw_only=True):
-    """A ResourceClaim names a device claim of the pod that a container uses."""
+class ContainerResourceClaim(ApiStruct, frozen=True, kw_only=True):
+    """A ContainerResourceClaim names a device claim of the pod that a container uses."""
 
     name: Annotated[str, about("Name of the claim in the pod.")] = always("")
     request: Annotated[str | None, about("Which request of the claim.")] = None
@@ -121,7 +121,7 @@ class ResourceRequirements(ApiStruct, frozen=True, kw_only=True):
     """ResourceRequirements sets how much of each resource is reserved and how much may be used."""
 
     claims: Annotated[
-        tuple[ResourceClaim, ...], about("Device claims that the container uses.", map_keys=("name",))
+        tuple[ContainerResourceClaim, ...], about("Device claims that the container uses.", map_keys=("name",))
     ] = ()
     limits: Annotated[dict[str, Quantity], about("The most that may be used of each resource.")] = {}
     requests: Annotated[dict[str, Quantity], about("What is set aside of each resource.")] = {}
