@@ -150,6 +150,7 @@ def _request_row(request: PodCertificateRequest, now: dt.datetime) -> list[Cell]
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=PodCertificateRequest,
+        level=2,
         subresources=(STATUS,),
         selectable_fields={
             "spec.nodeName": lambda obj: obj.spec.node_name,

@@ -84,6 +84,7 @@ def _bundle_row(bundle: ClusterTrustBundle, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=ClusterTrustBundle,
+        level=2,
         namespaced=False,
         selectable_fields={"spec.signerName": lambda obj: obj.spec.signer_name},
         name_syntax=bundle_name,

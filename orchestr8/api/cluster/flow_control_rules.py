@@ -215,6 +215,7 @@ def _level_row(level: PriorityLevelConfiguration, now: dt.datetime) -> list[Cell
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=FlowSchema,
+        level=2,
         namespaced=False,
         generation=True,
         subresources=(STATUS,),
@@ -232,6 +233,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=PriorityLevelConfiguration,
+        level=2,
         namespaced=False,
         generation=True,
         subresources=(STATUS,),

@@ -86,6 +86,7 @@ def _migration_row(migration: StorageVersionMigration, now: dt.datetime) -> list
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=StorageVersionMigration,
+        level=2,
         namespaced=False,
         subresources=(STATUS,),
         validate=check_migration,

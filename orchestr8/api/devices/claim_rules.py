@@ -249,9 +249,10 @@ def _claim_row(claim: ResourceClaim, now: dt.datetime) -> list[Cell]:
 
 
 KINDS: tuple[Kind, ...] = (
-    Kind(cls=DeviceClass, namespaced=False, generation=True, validate=check_class),
+    Kind(cls=DeviceClass, level=2, namespaced=False, generation=True, validate=check_class),
     Kind(
         cls=ResourceClaim,
+        level=2,
         subresources=(STATUS,),
         defaults=default_claim,
         validate=check_claim,
@@ -261,6 +262,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=ResourceClaimTemplate,
+        level=2,
         defaults=default_template,
         validate=check_template,
         validate_update=check_template_update,

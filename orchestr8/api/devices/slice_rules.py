@@ -177,6 +177,7 @@ def _taint_rule_row(rule: DeviceTaintRule, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=ResourceSlice,
+        level=2,
         namespaced=False,
         generation=True,
         selectable_fields={
@@ -197,6 +198,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=DeviceTaintRule,
+        level=2,
         namespaced=False,
         generation=True,
         subresources=(STATUS,),

@@ -127,6 +127,7 @@ def _ranges_row(ranges: ServiceCIDR, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=IPAddress,
+        level=2,
         short_names=("ip",),
         namespaced=False,
         name_syntax=canonical_address,
@@ -137,6 +138,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=ServiceCIDR,
+        level=2,
         namespaced=False,
         subresources=(STATUS,),
         validate=check_ranges,

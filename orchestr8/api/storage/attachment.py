@@ -138,6 +138,7 @@ def _attributes_row(attributes: VolumeAttributesClass, now: dt.datetime) -> list
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=VolumeAttachment,
+        level=2,
         namespaced=False,
         subresources=(STATUS,),
         validate=check_attachment,
@@ -154,6 +155,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=VolumeAttributesClass,
+        level=2,
         short_names=("vac",),
         namespaced=False,
         validate=check_attributes,

@@ -255,6 +255,7 @@ def _node_row(node: CSINode, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=CSIDriver,
+        level=2,
         namespaced=False,
         defaults=default_driver,
         validate=check_driver,
@@ -273,6 +274,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=CSINode,
+        level=2,
         namespaced=False,
         validate=check_node,
         validate_update=check_node_update,
@@ -281,6 +283,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     Kind(
         cls=CSIStorageCapacity,
+        level=2,
         validate=check_capacity,
         validate_update=check_capacity_update,
         columns=(NAME, CREATED_AT),
