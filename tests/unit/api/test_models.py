@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import importlib
+from collections import Counter
 from typing import Any
 
 import msgspec
 import pytest
 
 from orchestr8.api import kinds
-from orchestr8.api.cluster import flow_control
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.custom.definition import JSONSchemaProps
-from orchestr8.api.devices import claims
 from orchestr8.api.events import EventSource, EventsV1Event
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.shape import Shape, fields_of, reachable
-from orchestr8.api.storage import csi
 from orchestr8.api.workloads import autoscaling
 from orchestr8.api.workloads.replicas import Scale
 
@@ -37,16 +35,13 @@ CLIENT_NAMES = {
     "EventSeries": "CoreV1EventSeries",
     "EventsV1Event": "EventsV1Event",
     "EndpointPort": "CoreV1EndpointPort",
-    "ResourceClaim": "CoreV1ResourceClaim",
+    "ContainerResourceClaim": "CoreV1ResourceClaim",
+    "CSITokenRequest": "StorageV1TokenRequest",
+    "FlowSubject": "FlowcontrolV1Subject",
+    "ResourceClaim": "ResourceV1ResourceClaim",
     "SliceEndpointPort": "DiscoveryV1EndpointPort",
     "Subject": "RbacV1Subject",
     "TokenRequest": "AuthenticationV1TokenRequest",
-}
-# The same name in another group.
-CLIENT_NAMES_BY_CLASS: dict[type[ApiStruct], str] = {
-    claims.ResourceClaim: "ResourceV1ResourceClaim",
-    csi.CSITokenRequest: "StorageV1TokenRequest",
-    flow_control.FlowSubject: "FlowcontrolV1Subject",
 }
 CLIENT_SCALARS = {
     "string": "str",
@@ -62,7 +57,7 @@ CLIENT_SCALARS = {
 def client_model(cls: type[ApiStruct]) -> Any:
     models = importlib.import_module("kubernetes.client.models")
     version = "V2" if cls.__module__ == autoscaling.__name__ else "V1"
-    return getattr(models, CLIENT_NAMES_BY_CLASS.get(cls) or CLIENT_NAMES.get(cls.__name__, f"{version}{cls.__name__}"))
+    return getattr(models, CLIENT_NAMES.get(cls.__name__, f"{version}{cls.__name__}"))
 
 
 @pytest.mark.parametrize("cls", [*_THEIRS, EventsV1Event], ids=lambda cls: cls.__name__)
@@ -129,3 +124,8 @@ def test_required_fields_are_written_even_when_empty() -> None:
     """The Python client refuses answers without them."""
     assert msgspec.json.encode(Scale().status) == b'{"replicas":0}'
     assert msgspec.json.encode(EventSource()) == b"{}"
+
+
+def test_no_kind_joins_a_feature_level_that_was_released() -> None:
+    """A released master at that level would refuse what the others apply. A new kind needs a ``level`` of its own."""
+    assert Counter(kind.level for kind in kinds.KINDS if kind.level <= 1) == {0: 16, 1: 38}

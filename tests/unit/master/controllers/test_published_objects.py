@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from orchestr8.api import kinds
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
 from orchestr8.api.cluster.flow_control import FlowSchema, PriorityLevelConfiguration
 from orchestr8.api.meta import ObjectMeta, with_metadata
@@ -59,7 +60,7 @@ def test_addresses_come_and_go_with_their_services() -> None:
 @pytest.mark.parametrize(("controller", "arguments"), [(ip_addresses, (RANGES,)), (flow_control, ())])
 def test_nothing_is_written_while_an_upgrade_can_be_taken_back(controller: Any, arguments: tuple[Any, ...]) -> None:
     world = World()
-    world.state = State(0)
+    world.state = State(kinds.LEVEL - 1)
     world.put(service("web", "10.96.0.9"))
     plans = [controller.decide(world.view, each, world.now, *arguments) for each in controller.all_keys(world.view)]
     assert not any(plan.writes for plan in plans) and any(plan.wake_at for plan in plans)
