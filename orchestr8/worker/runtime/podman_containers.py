@@ -41,11 +41,14 @@ class PodmanContainers:
         """Return Podman's own description of a container.
 
         Podman fails if the process dies meanwhile ("read /proc/N/cgroup: no such process"), so try again then.
+        If the container is removed meanwhile, it answers 500 instead of 404.
         """
         for _ in range(_INSPECT_TRIES - 1):
             try:
                 return await self._report_once(container_id)
             except RuntimeFailed as error:
+                if "no such container" in error.message:
+                    raise ContainerNotFound(error.message) from error
                 if "no such process" not in error.message:
                     raise
                 await trio.sleep(_SETTLE_POLL_SECONDS)
