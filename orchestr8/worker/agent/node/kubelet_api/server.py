@@ -39,6 +39,7 @@ _ALLOWED_SECONDS = 60.0  # a right that was taken away lasts so long
 _ALLOWED_KEPT = 256
 _RETRY_SECONDS = 30.0
 _LOOK_SECONDS = 3_600.0
+_NEVER = dt.datetime.max.replace(tzinfo=dt.UTC)
 _CLIENT_ERRORS = (trio.BrokenResourceError, trio.TooSlowError, h11.ProtocolError, OSError)
 
 
@@ -81,7 +82,7 @@ class KubeletServer:
 
     async def _keep_certificate(self) -> None:
         """Get a certificate in each session, since the host's address may have changed, and before it ends."""
-        key, renew_at = ca.new_key(), dt.datetime.max.replace(tzinfo=dt.UTC)
+        key, renew_at = ca.new_key(), _NEVER
         request = certificates.signing_request(key, certificates.node("server"))  # the master decides the subject
         while True:
             with trio.move_on_after(_RETRY_SECONDS if renew_at <= self._clock.now() else _LOOK_SECONDS) as quiet:
@@ -92,7 +93,8 @@ class KubeletServer:
                 answer = await self._call("kubelet.certificate", {"csr_pem": request})
             except Orchestr8Error as error:
                 get_logger().info("no certificate for the kubelet's API yet", why=error.message)
-                renew_at = self._clock.now()
+                # An older master has no such method, and its upgrade begins another session.
+                renew_at = _NEVER if isinstance(error, Forbidden) else self._clock.now()
                 continue
             identity = TlsIdentity(answer["ca_pem"], answer["certificate_pem"], ca.key_to_pem(key))
             self._tls, renew_at = (
@@ -178,10 +180,10 @@ async def _next_event(stream: TlsStream, http: h11.Connection) -> object:
 
 
 def _question(path: str, request: h11.Request, stream: TlsStream) -> _Question:
-    subject = [pair for part in (stream.getpeercert() or {}).get("subject", ()) for pair in part]
+    name, organizations = stream.peer_subject() or ("", ())
     return _Question(
         path="/".join(path.split("/")[:2]),
         authorization=dict(request.headers).get(b"authorization", b"").decode("latin-1"),
-        common_name=next((value for key, value in subject if key == "commonName"), ""),
-        organizations=tuple(value for key, value in subject if key == "organizationName"),
+        common_name=name,
+        organizations=organizations,
     )
