@@ -96,6 +96,7 @@ def extension(tmp_path: Path) -> Iterator[Server]:
 
 
 @pytest.mark.conformance("aggregator-supports-the-sample-apiserver")
+@pytest.mark.program("kube-apiserver", "ran its main job", "as an aggregated server, with our API but no nodes")
 async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Server, tmp_path: Path) -> None:
     behind_service(api, int(extension.url.rpartition(":")[2]))
     bundle = base64.b64encode(AUTHORITY.certificate_pem).decode()
