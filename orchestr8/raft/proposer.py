@@ -243,7 +243,7 @@ class LeaderForwarder:
             await self._has_readers.wait()
             readers, self._readers, index = self._readers, [], None
             # Whatever fails, the readers ask again until their own deadlines.
-            with trio.move_on_after(limits.HTTP_REQUEST_SECONDS), suppress(Orchestr8Error):
+            with trio.move_on_after(limits.NO_LEADER_SECONDS), suppress(Orchestr8Error):
                 index = msgspec.convert(await self.call_leader(BARRIER, None), int)
             for reader in readers:
                 reader.set(index)

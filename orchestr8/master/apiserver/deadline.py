@@ -17,8 +17,6 @@ import trio
 from orchestr8 import limits
 from orchestr8.raft.waits import patience_seconds
 
-REQUEST_SECONDS = 60
-
 _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None)
 
 
@@ -28,9 +26,9 @@ class RequestDeadline:
     __slots__ = ("_patience", "_scope", "_token")
 
     def __enter__(self) -> None:
-        self._scope = trio.CancelScope(relative_deadline=REQUEST_SECONDS).__enter__()
+        self._scope = trio.CancelScope(relative_deadline=limits.HTTP_REQUEST_SECONDS).__enter__()
         self._token = _scope.set(self._scope)
-        self._patience = patience_seconds.set(limits.HTTP_REQUEST_SECONDS)
+        self._patience = patience_seconds.set(limits.NO_LEADER_SECONDS)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None

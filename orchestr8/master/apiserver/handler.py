@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.kind import CustomKind
@@ -23,7 +24,7 @@ from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
 from orchestr8.master.apiserver.authentication import authenticate, impersonate
-from orchestr8.master.apiserver.deadline import REQUEST_SECONDS, RequestDeadline
+from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
@@ -115,7 +116,7 @@ class ApiHandler:
             response = error_response(error, target.status_subject if target is not None else NO_SUBJECT)
         except trio.TooSlowError:
             timeout = DeadlineExceeded(
-                f"no answer within {REQUEST_SECONDS} s; a write may have been done: read before you repeat"
+                f"no answer within {limits.HTTP_REQUEST_SECONDS} s; a write may have been done: read before you repeat"
             )
             response = error_response(timeout, target.status_subject if target is not None else NO_SUBJECT)
         except Exception as error:  # noqa: BLE001 - see the head of this file
