@@ -83,25 +83,27 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/kubernetes-client .tmp/kubernetes-server
+test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/rsyslog
 	@.ci/packages $(TEST_PACKAGES)
 
-# Debian's own kubectl, an old one: only unpacked, because a host may have another in its place.
-.tmp/kubernetes-client:
+# Only unpacked, because a host may have another kubectl or system logger in their place. Debian's kubectl is an old one.
+.tmp/kubernetes-client: UNPACKED := kubernetes-client
+.tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
+.tmp/kubernetes-client .tmp/rsyslog:
 	@rm -rf $@.new && mkdir -p $@.new
-	@cd $@.new && get="apt-get download -qq kubernetes-client"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
-	@dpkg-deb -x $@.new/*.deb $@.new && rm $@.new/*.deb && mv $@.new $@
+	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
+	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@
 
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
 
-# Kubernetes' own API server, the newest that conda-forge has.
+# The newest that conda-forge has: Kubernetes' own servers, and Prometheus (Debian's lacks discovery in Kubernetes).
 kubernetes-server: .tmp/kubernetes-server
-.tmp/kubernetes-server: | venv
-	@echo "installing Kubernetes' API server from conda-forge"
-	@$(PYTHON) -m venv .tmp/rattler && .tmp/rattler/bin/pip install -q --disable-pip-version-check py-rattler==0.28.0
-	@rm -rf $@.new && .tmp/rattler/bin/python -m tests.kubernetes.install $@.new
-	@rm -rf .tmp/rattler && mv $@.new $@
+.tmp/kubernetes-server .tmp/prometheus: | venv
+	@echo "installing $(@F) from conda-forge"
+	@$(PYTHON) -m venv $@.rattler && $@.rattler/bin/pip install -q --disable-pip-version-check py-rattler==0.28.0
+	@rm -rf $@.new && $@.rattler/bin/python -m tests.kubernetes.install $(@F) $@.new
+	@rm -rf $@.rattler && mv $@.new $@
 
 store-bench-packages:
 	@.ci/packages etcd-server iproute2

@@ -91,6 +91,7 @@ def test_a_chart_of_every_kind(helm: Program, kubectl: Program) -> None:
     assert "berths.harbour.example" in _names(kubectl, "crd")
 
 
+@pytest.mark.program("Helm", "ran its main job", "installs, tests, upgrades, rolls back and uninstalls a release")
 def test_the_life_of_a_release(helm: Program, kubectl: Program) -> None:
     output = helm("install", "r", _CHART, *_LITTLE, *_READY).stdout
     assert "STATUS: deployed" in output and "r says hello." in output
@@ -143,6 +144,9 @@ def test_what_somebody_else_changed_is_not_overwritten_unasked(helm: Program, ku
         ("openstack-cloud-controller-manager", "secret.create=true"),
     ],
 )
+@pytest.mark.program("Chart of Cilium", "only a dry run", "the API takes what it renders")
+@pytest.mark.program("Chart of cluster-autoscaler", "only a dry run", "the API takes what it renders")
+@pytest.mark.program("Chart of OpenStack's cloud controller", "only a dry run", "the API takes what it renders")
 def test_what_charts_of_others_render_is_taken(
     helm: Program, kubectl: Program, others_charts: Path, chart: str, values: str
 ) -> None:
@@ -151,6 +155,7 @@ def test_what_charts_of_others_render_is_taken(
     assert output.count("created (server dry run)") == sum(map(bool, yaml.safe_load_all(rendered)))
 
 
+@pytest.mark.program("Chart of Dask's operator", "only installed", "its custom kinds take and refuse objects")
 def test_an_operator_of_others_brings_its_kinds(helm: Program, kubectl: Program, dask_chart: Path) -> None:
     helm("install", "r", str(dask_chart))
     pods = {"containers": [{"name": "main", "image": NO_IMAGE}]}

@@ -207,6 +207,7 @@ def test_describe_tells_of_pods_deployments_services_and_nodes(kubectl: Program)
 # -- changing -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.program("kubectl", "ran its main job", "scales a Deployment, rolls it out and back")
 def test_scale_and_rollout_through_several_revisions(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment())
     kubectl("scale", "deployment/web", "--replicas=3")
@@ -437,6 +438,7 @@ def test_logs_of_a_container_that_has_not_started(kubectl: Program) -> None:
 
 
 @pytest.mark.conformance("Pods, remote command execution over websocket")
+@pytest.mark.program("kubectl", "ran its main job", "runs a command in a pod")
 def test_exec_passes_output_input_and_exit_code(kubectl: Program) -> None:
     _apply(kubectl, pod("p"))
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")

@@ -60,6 +60,7 @@ def running(kubectl: Program, name: str, *arguments: str) -> Iterator[Callable[[
             process.kill()
 
 
+@pytest.mark.program("kube-scheduler", "ran its main job", "as a process: binds a pod, which then runs")
 def test_the_scheduler_places_the_pods_that_name_it(cluster: Cluster, kubectl: Program) -> None:
     here = Space(cluster.api, kubectl.namespace)
     with account(kubectl, "system:kube-scheduler", "system:volume-scheduler") as kubeconfig:
@@ -84,6 +85,7 @@ def test_the_scheduler_places_the_pods_that_name_it(cluster: Cluster, kubectl: P
             assert NOT_SYNCED.findall(said()) == []
 
 
+@pytest.mark.program("kube-controller-manager", "only started", "as a process that may only read: syncs its informers")
 def test_the_controller_manager_syncs_all_its_informers(cluster: Cluster, kubectl: Program) -> None:
     # It may only read: two managers would undo each other's work.
     rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]}]

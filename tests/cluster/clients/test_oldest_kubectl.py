@@ -31,6 +31,7 @@ def test_objects_are_made_changed_shown_and_deleted(oldest: Program) -> None:
     assert "NotFound" in oldest("get", "configmap", "c", code=1).stderr
 
 
+@pytest.mark.program("kubectl of Debian", "ran its main job", "apply, rollout, logs, exec, port-forward, drain")
 def test_a_deployment_and_its_pods(oldest: Program) -> None:
     expected = deployment(replicas=1)
     expected["spec"]["template"]["spec"] = page_spec()

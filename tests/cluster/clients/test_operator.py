@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.clients import operator_of_echoes
 from tests.cluster.clients.operator_of_echoes import GROUP, PLURAL, VERSION
 from tests.cluster.clients.programs import Program
@@ -56,6 +58,7 @@ def operating(kubectl: Program, log: Path) -> Iterator[None]:
             running.wait(20)
 
 
+@pytest.mark.program("kopf", "ran its main job", "as a process: an operator with a timer and a finalizer")
 def test_an_operator(kubectl: Program, tmp_path: Path) -> None:
     kubectl("apply", "-f", "-", stdin=json.dumps(DEFINITION))
     try:

@@ -17,6 +17,7 @@ from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 
 
+@pytest.mark.program("lightkube", "ran its main job", "writes and watches objects, reads logs, runs a command")
 def test_lightkube(kubectl: Program) -> None:
     with Client(KubeConfig.from_file(kubectl.kubeconfig).get(), field_manager="me", trust_env=False) as client:
         created = client.create(ConfigMap(metadata=ObjectMeta(name="c", labels={"a": "b"}), data={"x": "1"}))
@@ -46,6 +47,7 @@ def test_lightkube(kubectl: Program) -> None:
         assert (done.stdout, done.stderr, done.exit_code) == ("out\n", "err\n", 4)
 
 
+@pytest.mark.program("kr8s", "ran its main job", "writes objects, reads logs, runs a command, forwards a port")
 def test_kr8s(kubectl: Program) -> None:
     """Run kr8s in a process of its own, because it keeps a connection until the end."""
     Program("python", kubectl.kubeconfig, kubectl.home)("-m", "tests.cluster.clients.session_by_kr8s")

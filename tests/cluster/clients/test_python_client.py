@@ -203,6 +203,7 @@ def test_logs_whole_and_followed_to_the_end(api: Any, kubectl: Program) -> None:
     assert core.read_namespaced_pod_log("p", here, tail_lines=1) == "two\n"
 
 
+@pytest.mark.program("Kubernetes' Python client", "ran its main job", "follows a rollout through a watch")
 def test_a_rollout_seen_through_a_watch(api: Any, kubectl: Program) -> None:
     apps, here = client.AppsV1Api(api), kubectl.namespace
     start = apps.list_namespaced_deployment(here).metadata.resource_version

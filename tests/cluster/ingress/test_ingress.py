@@ -111,6 +111,7 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
     assert asking.failures == [] and asking.count > 100
 
 
+@pytest.mark.program("Pebble", "ran its main job", "as the ACME authority: issues the certificate of an Ingress")
 def test_a_certificate_is_obtained_by_acme_kept_as_a_secret_and_served_by_every_node(
     ingress_on: Cluster, kubectl: Program
 ) -> None:

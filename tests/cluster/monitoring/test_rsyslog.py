@@ -1,0 +1,65 @@
+"""A real log agent, rsyslog with mmkubernetes, finds a pod's lines in /var/log/containers and asks for its labels."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import API_PORT, Cluster
+from tests.cluster.monitoring.accounts import account
+from tests.cluster.space import Object, Space
+
+UNPACKED = Path(__file__).resolve().parents[3] / ".tmp" / "rsyslog" / "usr"
+RIGHTS = {"apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["get"]}
+# The rules by which it reads pod, namespace and container from the name of a file are its built-in ones.
+CONFIGURATION = """\
+global(workDirectory="{folder}")
+module(load="imfile")
+module(load="mmkubernetes" kubernetesurl="{url}" tls.cacert="{folder}/ca.crt" tokenfile="{folder}/token")
+template(name="record" type="list") {{
+    constant(value="{{\\"line\\": \\"") property(name="msg" format="json")
+    constant(value="\\", \\"about\\": ") property(name="$!kubernetes") constant(value="}}\\n")
+}}
+input(type="imfile" file="/var/log/containers/*_{namespace}_*.log" tag="kubernetes" addmetadata="on" ruleset="pods")
+ruleset(name="pods") {{
+    action(type="mmkubernetes")
+    action(type="omfile" file="{folder}/records" template="record")
+}}
+"""
+
+
+@pytest.mark.program("rsyslog", "ran its main job", "as a process on a node: collects a pod's lines with its labels")
+def test_it_collects_the_lines_of_a_pod_with_its_labels(cluster: Cluster, here: Space, tmp_path: Path) -> None:
+    assert UNPACKED.exists(), "`make test-packages` unpacks it"
+    (modules,) = UNPACKED.glob("lib/*/rsyslog")
+    url, records = f"https://{cluster.masters[0].ip}:{API_PORT}", tmp_path / "records"
+    (tmp_path / "conf").write_text(CONFIGURATION.format(folder=tmp_path, url=url, namespace=here.name))
+    (tmp_path / "ca.crt").write_text(here.get("ConfigMap", "kube-root-ca.crt")["data"]["ca.crt"])
+    records.touch()
+    command = [str(UNPACKED / "sbin" / "rsyslogd"), "-n", "-iNONE", f"-f{tmp_path}/conf", f"-M{modules}"]
+
+    def of_shop() -> list[Object]:
+        whole_lines = records.read_text().split("\n")[:-1]
+        return [record for record in map(json.loads, whole_lines) if record["about"]["pod_name"] == "shop"]
+
+    with account(here, "rsyslog", RIGHTS):
+        (tmp_path / "token").write_text(cluster.kubectl("create", "token", "rsyslog", "-n", here.name).strip())
+        with cluster.lab["w1"].popen(command, env={"LD_LIBRARY_PATH": str(modules.parent)}) as agent:
+            try:
+                found = until("both lines are collected", of_shop, holds=lambda both: len(both) >= 2, seconds=60)
+            finally:
+                agent.kill()
+    without_times = sorted(record["line"].partition(" ")[2] for record in found)
+    assert without_times == ["stderr F order 2 lost", "stdout F order 1 taken"]
+    expected = {
+        "namespace_name": here.name,
+        "container_name": "main",
+        "pod_id": here.get("Pod", "shop")["metadata"]["uid"],
+        "host": "w1",
+        "labels": {"app": "shop"},
+        "namespace_labels": {"kubernetes_io/metadata_name": here.name},
+    }
+    assert [{key: record["about"].get(key) for key in expected} for record in found] == [expected] * 2

@@ -1,0 +1,9 @@
+"""The page of programs known to work says what the marks of the tests say."""
+
+from __future__ import annotations
+
+from tests.known_programs import PAGE, text
+
+
+def test_the_page_is_what_would_be_written_today() -> None:
+    assert PAGE.read_text() == text(), "run `python -m tests.known_programs`"
