@@ -31,6 +31,7 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
 )
 
+_LAST_OUTPUT_SECONDS = 3.0  # a client that has piped in a script still gets what that prints
 _PIECE_BYTES = 32 * 1024
 
 
@@ -131,8 +132,8 @@ class _Served:
 
     async def attach(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         """Connect to the input and output of a container. The stream ends like a command that succeeded when the
-        container ends: how it ended is in the pod's status. As under containerd, it also ends with the client's input,
-        unless that ends the container's input too."""
+        container ends: how it ended is in the pod's status. As under containerd, it also ends soon after the client's
+        input, unless that ends the container's input too."""
         request = msgspec.convert(params, AttachParams)
         state = self._attempt(request.uid, request.container, previous=False)
         container = find_container(self._tasks[request.uid].pod, state.name)
@@ -233,7 +234,7 @@ async def _take_input(
             elif message.get("stdin_closed"):
                 await session.send_eof()
                 if ends_with_input is not None:
-                    ends_with_input.cancel()
+                    ends_with_input.relative_deadline = _LAST_OUTPUT_SECONDS
             elif message.get("resize"):
                 columns, rows = message["resize"]
                 await session.resize(int(columns), int(rows))
