@@ -112,6 +112,8 @@ class Api:
             text = answer.read()
         finally:
             connection.close()
+        if answer.status >= 300 and answer.headers.get_content_type() == "text/plain":
+            raise Refused(answer.status, text.decode())  # how kube-apiserver speaks of a group it does not know yet
         value: dict[str, Any] = json.loads(text) if text else {}
         if answer.status >= 300:
             raise Refused(answer.status, value.get("message", ""))
