@@ -30,14 +30,14 @@ def using(name: str, count: int, priority_class: str = "") -> Object:
 def test_an_advertised_resource_is_used_and_preempted_for(cluster: Cluster, here: Space) -> None:
     node = cluster.workers[0].name
     advertise(cluster, node, "3")
-    here.create(using("plain", 2))
-    assert here.pod_when("plain", "runs", is_live)["spec"]["nodeName"] == node
-    here.create(using("second", 2))
-    here.pod_when("second", "finds no room", lambda each: f"Insufficient {DONGLE}" in str(each["status"]))
-    here.delete("Pod", "second")
+    here.create(using("holder", 2))
+    assert here.pod_when("holder", "runs", is_live)["spec"]["nodeName"] == node
+    here.create(using("latecomer", 2))
+    here.pod_when("latecomer", "finds no room", lambda each: f"Insufficient {DONGLE}" in str(each["status"]))
+    here.delete("Pod", "latecomer")
 
     here.create(using("critical", 2, "system-cluster-critical"))
     assert here.pod_when("critical", "runs", is_live)["spec"]["nodeName"] == node
-    assert "Preempted" in here.events("plain") and not here.pods("plain")
+    assert "Preempted" in here.events("holder") and not here.pods("holder")
     here.delete("Pod", "critical")
     advertise(cluster, node, None)

@@ -15,7 +15,7 @@ def test_repeated_replayed_and_reordered_messages_change_nothing(tmp_path: Path)
         for master in cluster.running.values():
             details = {"writers": 4, "seconds": 60, "bytes": 200, "prefix": master.name}
             master.order("load", tell=True, **details)
-        wait_for(lambda: all(len(each.acks) >= 150 for each in cluster.running.values()))
+        wait_for(lambda: all(len(each.acks) >= 150 for each in cluster.running.values()), 60)
         (gone,) = cluster.kill(leader.name)
         rest = list(cluster.running.values())
         before = [len(each.acks) for each in rest]
