@@ -17,7 +17,7 @@ from orchestr8.worker.runtime.isolation import process_limits
 from tests.cluster.api import NODES
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import has_ended, output, state_of
+from tests.cluster.pods.told import ended_by_deadline, output, state_of
 from tests.cluster.space import Space
 
 STATUS = "cat /proc/1/status"
@@ -283,10 +283,10 @@ def test_names_inside_a_pod(said: dict[str, str]) -> None:
 
 
 def test_a_container_is_stopped_with_its_own_signal(cluster: Cluster, here: Space) -> None:
-    script = "trap 'exit 42' USR1; trap '' TERM; while :; do sleep 0.1; done"
+    script = "trap 'exit 42' USR1; trap '' TERM; echo listens; while :; do sleep 0.1; done"
     lifecycle = {"stopSignal": "SIGUSR1"}
-    here.create(pod("signalled", container(script, lifecycle=lifecycle), activeDeadlineSeconds=3, os={"name": "linux"}))
-    done = here.pod_when("signalled", "has ended", has_ended)
+    here.create(pod("signalled", container(script, lifecycle=lifecycle), os={"name": "linux"}))
+    done = ended_by_deadline(cluster, here, "signalled")
     assert state_of(done)["terminated"]["exitCode"] == 42
 
 

@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.api import is_ready, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
-from tests.cluster.pods.told import has_ended, output, state_of
+from tests.cluster.pods.told import ended_by_deadline, has_ended, output, state_of
 from tests.cluster.space import Space
 
 AT_BOOK = [{"name": "book", "mountPath": "/book"}]
@@ -78,8 +78,8 @@ def test_a_sidecar_that_crashes_is_started_again_and_its_readiness_is_the_pods(c
 
 @pytest.mark.conformance("Pods, ActiveDeadlineSeconds")
 def test_a_pod_past_its_deadline_is_stopped_and_failed(cluster: Cluster, here: Space) -> None:
-    here.create(pod("late", activeDeadlineSeconds=2))
-    done = here.pod_when("late", "has ended", has_ended)
+    here.create(pod("late", container("trap 'exit 0' TERM; echo listens; while :; do sleep 0.1; done")))
+    done = ended_by_deadline(cluster, here, "late")
     assert (done["status"]["phase"], done["status"]["reason"]) == ("Failed", "DeadlineExceeded")
     assert state_of(done)["terminated"]["exitCode"] == 0, "it heard SIGTERM"
     assert "DeadlineExceeded" in here.events("late")

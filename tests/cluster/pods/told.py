@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Object, Space
 
@@ -25,3 +26,11 @@ def output(cluster: Cluster, here: Space, name: str, container: str = "main", *,
     text = cluster.kubectl("logs", "-n", here.name, name, "-c", container)
     assert done["status"]["phase"] == "Succeeded" or not ends_well, f"{done['status']}\n{text}"
     return text
+
+
+def ended_by_deadline(cluster: Cluster, here: Space, name: str) -> Object:
+    """Give a pod a deadline of two seconds once it has printed that it listens for signals. Return it as it ended."""
+    here.pod_when(name, "runs", lambda pod: "running" in state_of(pod))
+    until(f"{name} listens", lambda: cluster.kubectl("logs", "-n", here.name, name), holds=bool)
+    here.patch("Pod", name, {"spec": {"activeDeadlineSeconds": 2}})
+    return here.pod_when(name, "has ended", has_ended)
