@@ -57,7 +57,7 @@ def test_a_rolling_update_fails_no_request(cluster: Cluster, web: Space) -> None
 
 def test_a_rolling_update_fails_no_request_of_a_pod(cluster: Cluster, web: Space) -> None:
     url = f"http://{web.address('web')}/cgi-bin/who"
-    script = f"while true; do timeout 1 wget -q -O - {url} || echo FAILED; sleep 0.05; done"
+    script = f"trap exit TERM; while true; do timeout 1 wget -q -O - {url} || echo FAILED; sleep 0.05; done"
     web.create(pod("client", container(script)))
     web.pod_when("client", "runs", is_live)
     cluster.kubectl("rollout", "restart", "-n", web.name, "deployment/web")
@@ -68,8 +68,9 @@ def test_a_rolling_update_fails_no_request_of_a_pod(cluster: Cluster, web: Space
         lambda: cluster.kubectl("logs", "-n", web.name, "client"),
         holds=lambda text: all(name in text for name in new),
     )
-    assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
     web.delete("Pod", "client")
+    until("the client is gone, which would stop a drain", lambda: web.pods("client"), holds=lambda pods: not pods)
+    assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
 
 
 def test_a_deleted_pod_is_replaced_under_another_address_and_no_request_fails(cluster: Cluster, web: Space) -> None:
@@ -87,11 +88,13 @@ def test_a_deleted_pod_is_replaced_under_another_address_and_no_request_fails(cl
 
 def test_a_node_is_drained_and_no_request_fails(cluster: Cluster, web: Space) -> None:
     drained, other = cluster.workers
-    with traffic(other, web.address("web")) as requests:
-        cluster.kubectl("drain", drained.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=60s")
-        now = web.live_pods("web", 3)
+    try:
+        with traffic(other, web.address("web")) as requests:
+            cluster.kubectl("drain", drained.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=60s")
+            now = web.live_pods("web", 3)
+    finally:
+        cluster.kubectl("uncordon", drained.name)
     assert {each["spec"]["nodeName"] for each in now} == {other.name}
-    cluster.kubectl("uncordon", drained.name)
     assert_none_failed(requests)
 
 

@@ -1,12 +1,13 @@
-"""A client that never stops asking: ``python traffic.py URL PERIOD_SECONDS PATIENCE_SECONDS``, beside a test.
+"""A client that never stops asking: ``python traffic.py ADDRESS PERIOD_SECONDS PATIENCE_SECONDS``, beside a test.
 
-Asks again and again, each time over a new connection with so long to answer, until its standard input ends; then prints
-JSON: ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the answer": n}}``. Needs only the
-standard library, so that it runs on any host and costs no start-up time.
+Asks again and again, each time over a new connection with so long to be made, until its standard input ends; then
+prints JSON: ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the answer": n}}``. Needs only
+the standard library, so that it runs on any host and costs no start-up time.
 """
 
 from __future__ import annotations
 
+import http.client
 import json
 import os
 import select
@@ -14,10 +15,9 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.request
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from tests.cluster.lab import Host
 
 _PERIOD_SECONDS = 0.05
+_ANSWER_SECONDS = 10  # the kernel makes a connection at once, but on a busy machine the pod waits for the processor
 
 
 @dataclass
@@ -48,13 +49,13 @@ def traffic(host: Host, address: str, *, patience_seconds: float = 1) -> Iterato
     """A client on the host asks the web image's ``who`` 20 times a second while the block runs. ``address``: host or
     host:port. With one second a connection that had to be tried again counts as failed."""
     seen = Seen()
-    program = [sys.executable, __file__, f"http://{address}/cgi-bin/who", str(_PERIOD_SECONDS), str(patience_seconds)]
+    program = [sys.executable, __file__, address, str(_PERIOD_SECONDS), str(patience_seconds)]
     process = host.popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     try:
         assert process.stdout is not None
         process.stdout.readline()
         yield seen
-        output, _ = process.communicate(timeout=10 + patience_seconds)
+        output, _ = process.communicate(timeout=10 + patience_seconds + _ANSWER_SECONDS)
         seen.__dict__.update(json.loads(output))
     finally:
         if process.poll() is None:
@@ -62,7 +63,18 @@ def traffic(host: Host, address: str, *, patience_seconds: float = 1) -> Iterato
             process.communicate()
 
 
-def main(url: str, period_seconds: float, patience_seconds: float) -> None:
+def _who_answers(address: str, patience_seconds: float) -> str:
+    with closing(http.client.HTTPConnection(address, timeout=patience_seconds)) as connection:
+        connection.connect()
+        connection.sock.settimeout(_ANSWER_SECONDS)
+        connection.request("GET", "/cgi-bin/who", headers={"Connection": "close"})
+        answer = connection.getresponse()
+        if answer.status != 200:
+            raise ValueError(f"status {answer.status}")
+        return answer.read().decode().split()[0]
+
+
+def main(address: str, period_seconds: float, patience_seconds: float) -> None:
     answered: Counter[str] = Counter()
     failed: list[str] = []
     sent = 0
@@ -71,9 +83,8 @@ def main(url: str, period_seconds: float, patience_seconds: float) -> None:
     while not select.select([sys.stdin], [], [], period_seconds)[0]:
         sent += 1
         try:
-            with urllib.request.urlopen(url, timeout=patience_seconds) as answer:
-                answered[answer.read().decode().split()[0]] += 1
-        except (OSError, ValueError, IndexError) as error:
+            answered[_who_answers(address, patience_seconds)] += 1
+        except (OSError, ValueError, IndexError, http.client.HTTPException) as error:
             failed.append(f"{time.monotonic() - start:.3f} s: {error}")
     print(json.dumps({"sent": sent, "failed": failed, "answered": dict(answered)}))
 
