@@ -12,7 +12,6 @@ two speak without TLS.
 from __future__ import annotations
 
 import datetime as dt
-import socket
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -20,6 +19,7 @@ from types import TracebackType
 
 from orchestr8.pki import ca, certificates, files, kubeconfig
 from tests.cluster.api import Api, until
+from tests.ports import free_port
 
 PROGRAM = Path(__file__).resolve().parents[2] / ".tmp" / "kubernetes-server" / "bin" / "kube-apiserver"
 TOKEN = "token-of-the-administrator"
@@ -68,7 +68,7 @@ class Server:
         return f"kube-apiserver {kubernetes[1].removeprefix('v')} with one etcd {etcd}"
 
     def _start(self) -> None:
-        api_port, etcd_port, peer_port = _free_ports(self._address, 3)
+        api_port, etcd_port, peer_port = (free_port(self._address) for _ in range(3))
         self.url = f"https://{self._address}:{api_port}"
         self._write_identities()
         etcd, peer = f"http://{self._address}:{etcd_port}", f"http://{self._address}:{peer_port}"
@@ -147,9 +147,3 @@ class Server:
 def _here(function, *arguments):
     """Stands where the client of a lab has a way into its network."""
     return function(*arguments)
-
-
-def _free_ports(address: str, count: int) -> list[int]:
-    with ExitStack() as sockets:
-        bound = [sockets.enter_context(socket.create_server((address, 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in bound]

@@ -14,6 +14,7 @@ from orchestr8.pki import ca, certificates, files, kubeconfig
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.rpc.network import listen
 from orchestr8.worker import requirements
+from tests.ports import free_port
 from tests.unit.cli import api_server
 from tests.unit.cli.test_host_verbs import desk_of, first, run
 from tests.unit.pki.identities import identity, today
@@ -83,8 +84,7 @@ def test_an_expired_token_names_how_to_make_a_new_one(first, tmp_path):
 
 
 def test_a_wrong_address_says_where_the_right_one_stands(tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as closed:
-        port = closed.getsockname()[1]
+    port = free_port()
     result = joined(f"127.0.0.1:{port}", TOKEN, tmp_path)
     assert result.exit_code == 6
     assert result.stderr.startswith(f"error: cannot reach 127.0.0.1:{port}: Connection refused\nnext:  see `orchestr8")

@@ -22,6 +22,7 @@ from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import founding_members
 from orchestr8.store.command import encode_batch
 from orchestr8.store.state import State
+from tests.ports import free_port
 from tests.simulation.raft.cluster import put
 from tests.unit.pki.identities import today
 
@@ -33,7 +34,7 @@ class Host:
     """A stopped master m1 of three, whose copy ends at entry 50 of term 3."""
 
     def __init__(self, folder: Path) -> None:
-        self.data, self.config, self.port = folder / "data", folder / "master.toml", _free_port()
+        self.data, self.config, self.port = folder / "data", folder / "master.toml", free_port()
         members = "\n".join(f'{name} = "{address}"' for name, address in MEMBERS.items())
         self.config.write_text(
             f'[master]\nname = "m1"\naddress = "192.0.2.1"\nrpc_port = {self.port}\n'
@@ -71,12 +72,6 @@ class Host:
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     monkeypatch.setattr(verb, "_KNOCK_SECONDS", 0.05)
     return Host(tmp_path)
-
-
-def _free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 BEFORE, AFTER = (0, ("m1", "m2", "m3"), True), (1, ("m1",), True)

@@ -22,6 +22,7 @@ from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.names import system_name_generator
 from orchestr8.pki import ca, certificates
 from tests.cluster.api import until
+from tests.ports import free_port
 from tests.unit.master.acme.test_issuer import cluster_with, proxy_answer
 from tests.unit.master.controllers.ingress.objects import NOW
 
@@ -43,8 +44,7 @@ def pebble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]
         certificates.issue(authority, key.public_key(), certificates.master("ca", [HOST]), now)
     )
     (folder / "key").write_bytes(ca.key_to_pem(key))
-    with socket.create_server((HOST, 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port(HOST)
     settings = {"listenAddress": f"{HOST}:{port}", "certificate": "crt", "privateKey": "key"}
     accounts = {"externalAccountBindingRequired": True, "externalAccountMACKeys": {"customer": KEY}}
     (folder / "json").write_text(json.dumps({"pebble": {**settings, **accounts}}))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import socket
 import struct
 from collections.abc import AsyncIterator, Callable
@@ -29,6 +28,7 @@ from orchestr8.worker.dns.resolver import PendingQuery, Resolver
 from orchestr8.worker.dns.server import DnsServer
 from orchestr8.worker.dns.upstreams import Upstreams, upstreams
 from orchestr8.worker.dns.zone import Zone
+from tests.ports import free_port
 from tests.unit.worker.dns.objects import endpoint, external, known, service, slice_of
 
 OBJECTS = known(
@@ -39,19 +39,6 @@ OBJECTS = known(
     external("inside", "api.default.svc.cluster.local"),
     external("circle", "circle.default.svc.cluster.local"),
 )
-
-
-async def _one_port() -> tuple[trio.socket.SocketType, list[trio.SocketListener]]:
-    """Find a port that is free for both UDP and TCP."""
-    while True:
-        udp = trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        await udp.bind(("127.0.0.1", 0))
-        try:
-            return udp, await trio.open_tcp_listeners(udp.getsockname()[1], host="127.0.0.1")
-        except OSError as error:
-            udp.close()
-            if error.errno != errno.EADDRINUSE:
-                raise
 
 
 class World:
@@ -90,9 +77,10 @@ class World:
         return reply.to_wire()
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
-        udp, listeners = await _one_port()
-        with udp:
-            self.address = udp.getsockname()
+        self.address = ("127.0.0.1", free_port())
+        listeners = await trio.open_tcp_listeners(self.address[1], host=self.address[0])
+        with trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+            await udp.bind(self.address)
             async with trio.open_nursery() as nursery:
                 await nursery.start(trio.serve_listeners, self._converse, listeners)
                 task_status.started()
@@ -400,9 +388,7 @@ def test_what_is_no_server_is_none(text: str) -> None:
 @pytest.fixture
 async def served(nursery: trio.Nursery, world: World) -> AsyncIterator[tuple[str, int]]:
     """Run the server on this host's loopback, with ``world`` as its upstream server."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        address = ("127.0.0.1", int(probe.getsockname()[1]))
+    address = ("127.0.0.1", free_port())
     host, port = world.address
     service = DnsServer(Random(1), address=address[0], port=address[1])
     settings = DnsSettings(upstreams=(f"{host}:{port}",))
@@ -439,7 +425,7 @@ async def test_udp_and_tcp_answer_the_cluster_and_the_world(served: tuple[str, i
 async def test_questions_wait_in_a_socket_that_is_kept_until_the_next_worker_answers(nursery: trio.Nursery) -> None:
     """Keep the socket as systemd does between two processes of one unit."""
     sockets = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    sockets.bind(("127.0.0.1", 0))
+    sockets.bind(("127.0.0.1", free_port()))
     address = sockets.getsockname()
     with trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         await client.connect(address)
@@ -500,9 +486,7 @@ async def test_questions_that_wait_for_the_world_never_keep_out_the_clusters_own
     mute = World()
     mute.silent = True
     await nursery.start(mute.run)
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        address = probe.getsockname()
+    address = ("127.0.0.1", free_port())
     service = DnsServer(Random(1), address=address[0], port=address[1])
     host, port = mute.address
     settings = DnsSettings(upstreams=(f"{host}:{port}",))

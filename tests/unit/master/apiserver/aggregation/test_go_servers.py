@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import datetime as dt
 import json
-import socket
 import subprocess
 from collections.abc import Iterator
 from functools import partial
@@ -38,6 +37,7 @@ from orchestr8.pki import ca, certificates, files, front_proxy
 from orchestr8.store.command import Key
 from tests.cluster.api import until
 from tests.kubernetes.server import PROGRAM, Server
+from tests.ports import free_port
 from tests.unit.master.apiserver.aggregation.test_api_services import SERVICES, api_service
 from tests.unit.master.apiserver.aggregation.test_handler import leading, until_reason
 from tests.unit.master.apiserver.fakes import AUTHORITY
@@ -120,8 +120,7 @@ async def test_kubectl_uses_the_kinds_of_another_server(api: Api, extension: Ser
 
 async def test_a_server_that_delegates_learns_the_front_proxy_and_the_rights_from_us(api: Api, tmp_path: Path) -> None:
     published(api)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     behind_service(api, port)
     await api.made("POST", SERVICES, api_service(insecureSkipTLSVerify=True))
     async with kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:

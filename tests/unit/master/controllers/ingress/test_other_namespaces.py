@@ -24,6 +24,7 @@ from orchestr8.master.problems.cluster import cluster_problems
 from orchestr8.pki import certificates
 from orchestr8.store.view import View
 from tests.cluster.api import until
+from tests.ports import free_port
 from tests.unit.master.controllers.ingress.objects import (
     AUTHORITY,
     NOW,
@@ -61,10 +62,7 @@ def served(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
 
     Yield a function that returns the name in the certificate that a host shows, or "" if it shows none.
     """
-    with socket.socket() as one, socket.socket() as two:
-        one.bind(("127.0.0.1", 0))
-        two.bind(("127.0.0.1", 0))
-        ports = one.getsockname()[1], two.getsockname()[1]
+    ports = free_port(), free_port()
     config = caddy.config(routing.ingress_routes(view), IngressSettings(http_port=ports[0], https_port=ports[1]), {})
     config["admin"] = {"disabled": True}
     for each in config["apps"]["http"]["servers"].values():
