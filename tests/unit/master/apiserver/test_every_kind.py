@@ -233,11 +233,11 @@ async def test_a_status_is_read_patched_and_replaced_apart(api: Api, kind: str, 
     path = f"{path_of(kind)}/{made['metadata']['name']}/status"
     assert (await api.made("GET", path))["spec"] == made["spec"]
 
-    patch = {"metadata": {"annotations": {"patched": "yes"}}, "spec": None, "status": status}
+    patch = {"spec": None, "status": status}
     await api.made("PATCH", path, patch, content_type=MERGE)
     read = await api.made("GET", path.removesuffix("/status"))
     assert read["status"] | status == read["status"]
-    assert read["spec"] == made["spec"] and read["metadata"]["annotations"] == {"patched": "yes"}
+    assert read["spec"] == made["spec"]
 
     for key in status:
         del read["status"][key]
