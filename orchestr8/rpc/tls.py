@@ -18,7 +18,7 @@ import trio
 from orchestr8.clock import Clock
 
 _READ_BYTES = 64 * 1024
-_PIECE_BYTES = 256 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
+_PIECE_BYTES = 64 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
 _NOTHING = memoryview(b"")
 
 

@@ -11,6 +11,7 @@ from orchestr8.master.apiserver.messages import ClientGone
 from orchestr8.rpc.tls import TlsStream
 
 _READ_BYTES = 64 * limits.KIB
+_JOINED_BYTES = 128 * limits.KIB
 _CONNECTION_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ssl.SSLError, OSError)
 
 
@@ -40,6 +41,13 @@ class ClientStream:
                 await self._stream.send_all(data)
         except _CONNECTION_ERRORS as error:
             raise ClientGone from error
+
+    async def send_response(self, head: bytes, body: bytes) -> None:
+        """Send both in one write, unless copying the body would cost more than a second one."""
+        if len(body) > _JOINED_BYTES:
+            await self.send(head)
+            head = b""
+        await self.send(head + body)
 
     def send_now(self, data: bytes) -> bool:
         """Hand ``data`` to an eager stream. Unless it returns True, ``send`` must follow, with b"" at the least."""

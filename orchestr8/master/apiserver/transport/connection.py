@@ -36,7 +36,7 @@ from orchestr8.master.apiserver.transport.client_stream import ClientStream
 from orchestr8.master.apiserver.transport.headers import (
     HeaderCache,
     build_request,
-    encode_response,
+    encode_head,
     has_body,
     parse_headers,
     response_head,
@@ -129,8 +129,8 @@ class HttpConnection:
             ):
                 self._accepted(request)
             if repeated_request is not None:
-                if isinstance(response, Response) and (encoded := encode_response(response)):
-                    await self._client.send(encoded)
+                if isinstance(response, Response) and (encoded := encode_head(response)):
+                    await self._client.send_response(encoded, response.body)
                     return True
                 self._http.receive_data(data)
                 await self._read(lambda size_bytes: None)

@@ -112,8 +112,8 @@ def parse_headers(head: h11.Request) -> dict[str, str]:
     return headers
 
 
-def encode_response(response: Response) -> bytes:
-    """Encode a response as h11 does; return b"" when h11 must check a header because it is not plain text."""
+def encode_head(response: Response) -> bytes:
+    """Encode a response's head as h11 does; return b"" when h11 must check a header because it is not plain text."""
     extra_headers = ""
     for name, value in response.headers:
         line = f"{name}: {value}"
@@ -124,7 +124,7 @@ def encode_response(response: Response) -> bytes:
         f"HTTP/1.1 {response.status} {_PHRASES.get(response.status, '')}\r\ncontent-type: {response.content_type}\r\n"
         f"content-length: {len(response.body)}\r\n{extra_headers}\r\n"
     )
-    return head.encode("ascii") + response.body
+    return head.encode("ascii")
 
 
 def build_request(

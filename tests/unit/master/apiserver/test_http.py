@@ -19,6 +19,8 @@ from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import HttpServer
 
+LONG_BODY = bytes(range(256)) * 1_000
+
 
 class Client:
     """Act as one connection to a server whose handler is ``answer``; ``headers`` are those of the last response."""
@@ -89,6 +91,8 @@ class Server:
                 await self.release.wait()
             case "/strange":
                 return Response(499)  # as a webhook may refuse
+            case "/long":
+                return Response(body=LONG_BODY)
             case "/fail":
                 raise Unavailable("no leader")
             case "/endless":
@@ -427,3 +431,14 @@ async def test_requests_like_before_may_come_in_parts_and_ahead() -> None:
         await client.send(LIKE_BEFORE[-1:])
         assert await whole_answer(client.stream) == first
     assert [request.body for request in server.requests] == [b"12"] * 3
+
+
+async def test_a_long_answer_to_a_request_like_before_is_whole() -> None:
+    async with connected(Server()) as client:
+        for _ in range(3):
+            await client.send(b"GET /long HTTP/1.1\r\nHost: a\r\n\r\n")
+            answer = b""
+            while not answer.endswith(LONG_BODY):
+                answer += await client.stream.receive_some()
+            head = answer.removesuffix(LONG_BODY)
+            assert head.startswith(b"HTTP/1.1 200") and head.endswith(b"content-length: 256000\r\n\r\n")
