@@ -13,6 +13,8 @@ from typing import Any, get_args, get_origin, get_type_hints
 
 import msgspec
 
+from orchestr8.api.fields import ApiStruct
+
 _plain = msgspec.json.Encoder().encode
 _sorting = msgspec.json.Encoder(order="deterministic").encode
 _SHORT_BYTES = 4096  # no map in so few bytes is long enough to matter
@@ -20,9 +22,30 @@ _SHORT_KEYS = 64
 _SCALARS = frozenset((str, int, float, bool, type(None), msgspec.Raw))
 
 
+class _LastStruct:
+    """Encode without sorting, and remember the last struct: one write asks several times how large its object is.
+
+    Structs never change. Threads may ask too, so the struct and its text are replaced together.
+    """
+
+    def __init__(self) -> None:
+        self._last: tuple[Any, bytes] = (None, b"null")
+
+    def encode(self, value: Any) -> bytes:
+        last, text = self._last
+        if value is not last:
+            text = _plain(value)
+            if isinstance(value, ApiStruct):
+                self._last = value, text
+        return text
+
+
+unsorted = _LastStruct().encode
+
+
 def encode(value: Any) -> bytes:
     """Encode ``value`` as canonical JSON in time that grows linearly with its size."""
-    return _sorting(value if len(_plain(value)) <= _SHORT_BYTES else sorted_maps(value))
+    return _sorting(value if len(unsorted(value)) <= _SHORT_BYTES else sorted_maps(value))
 
 
 def sorted_maps(value: Any) -> Any:

@@ -262,7 +262,7 @@ def _quantity_text(value: Any) -> Any:
 
 
 def _unsorted(obj: ApiStruct) -> bytes:
-    return msgspec.json.encode(custom.to_mapping(obj) if isinstance(obj, CustomObject) else obj)
+    return canonical.unsorted(custom.to_mapping(obj) if isinstance(obj, CustomObject) else obj)
 
 
 # -- JSON text -------------------------------------------------------------------------------------

@@ -40,3 +40,14 @@ def test_equal_objects_give_equal_bytes_whatever_the_order_of_their_keys() -> No
 def test_what_has_no_long_map_is_not_copied() -> None:
     value = {"a": [{"b": "c" * 9000}]}
     assert canonical.sorted_maps(value) is value
+
+
+def test_only_what_cannot_change_is_remembered() -> None:
+    value = {"a": "1"}
+    assert canonical.unsorted(value) == b'{"a":"1"}'
+    value["a"] = "22"
+    assert canonical.unsorted(value) == b'{"a":"22"}'
+    one, other = ObjectMeta(name="one"), ObjectMeta(name="other")
+    texts = [canonical.unsorted(each) for each in (one, one, other, None, one)]
+    assert texts == [b'{"name":"one"}', b'{"name":"one"}', b'{"name":"other"}', b"null", b'{"name":"one"}']
+    assert texts[0] is texts[1]
