@@ -112,8 +112,8 @@ def all_keys(view: View) -> Iterator[Key]:
 
 
 def _outline(pod: Any) -> Any:
-    """Return what endpoints depend on in a pod."""
-    if not isinstance(pod, Pod):
+    """Return what endpoints depend on in a pod: nothing until it has an address."""
+    if not isinstance(pod, Pod) or not pod.status.pod_ip:
         return None
     meta, finished = pod.metadata, pod.has_finished
     terminating = meta.deletion_timestamp is not None

@@ -48,6 +48,21 @@ class _Step(msgspec.Struct, frozen=True):
     write: Put | Delete
 
 
+class _PodAdmission:
+    """Complete the new pods of one plan, once for all in a row that differ only in their names."""
+
+    def __init__(self, view: View, eviction_seconds: int) -> None:
+        self._view = view
+        self._eviction_seconds = eviction_seconds
+        self._last: tuple[Pod, Pod] | None = None  # without a name: as planned, and complete
+
+    def apply(self, pod: Pod) -> Pod:
+        nameless = with_metadata(pod, name="")
+        if self._last is None or self._last[0] != nameless:
+            self._last = nameless, pod_admission.apply_admission(nameless, self._view, self._eviction_seconds)
+        return with_metadata(self._last[1], name=pod.metadata.name)
+
+
 def transactions(
     view: View,
     subject: Key,
@@ -82,9 +97,10 @@ def _cost(step: _Step) -> tuple[int, int, int]:
 def _steps(
     view: View, writes: Iterable[Write], now: datetime, names: NameGenerator, eviction_seconds: int
 ) -> Iterator[_Step]:
+    admission = _PodAdmission(view, eviction_seconds)
     for write in writes:
         if isinstance(write, Create):
-            step = _create(view, write.obj, now, names, eviction_seconds)
+            step = _create(view, admission.apply(write.obj) if isinstance(write.obj, Pod) else write.obj, now, names)
         elif isinstance(write, Remove):
             step = _remove(write, now)
         elif isinstance(write, UpdateQuota):
@@ -95,15 +111,13 @@ def _steps(
             yield step
 
 
-def _create(view: View, obj: Object, now: datetime, names: NameGenerator, eviction_seconds: int) -> _Step | None:
+def _create(view: View, obj: Object, now: datetime, names: NameGenerator) -> _Step | None:
     compares: tuple[Compare, ...] = ()
     if obj.metadata.namespace:
         namespace = view.get(Namespace, "", obj.metadata.namespace)
         if namespace is None or namespace.metadata.deletion_timestamp is not None:
             return None
         compares = (Compare(key_of(namespace), PRESENT),)
-    if isinstance(obj, Pod):
-        obj = pod_admission.apply_admission(obj, view, eviction_seconds)
     created = with_metadata(
         obj,
         uid=names.uid(),

@@ -56,6 +56,8 @@ class PolicyPeerSets:
     def affected(self, change: Change, view: View) -> set[Key]:
         """Return the sets that a change of the store changes, and drop them."""
         affected: set[Key] = set()
+        if not self._selections:
+            return affected
         before, after = (side.obj if side is not None else None for side in (change.before, change.after))
         if change.key.kind == "Pod":
             pods = [pod for pod in (before, after) if isinstance(pod, Pod)]

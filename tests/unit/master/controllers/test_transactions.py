@@ -35,6 +35,19 @@ def test_a_created_object_is_filled_in_and_must_be_new():
     assert Compare(Key("Namespace", "", "default"), -1) in txn.compares
 
 
+def test_pods_of_one_plan_are_completed_as_each_would_be_alone():
+    world = World()
+    planned = [pod("a"), pod("b"), pod("c", on="n1"), pod("d", labels={"app": "db"}), pod("e")]
+
+    def created(*pods):
+        (txn,) = made(world, *map(Create, pods))
+        return [with_metadata(codec.decode("Pod", write.data), uid="") for write in txn.writes]
+
+    together = created(*planned)
+    assert together == [created(each)[0] for each in planned]
+    assert [(each.metadata.name, len(each.spec.tolerations)) for each in together] == [(name, 2) for name in "abcde"]
+
+
 @pytest.mark.parametrize("ending", [True, False])
 def test_nothing_is_created_where_nothing_may_be(ending):
     world = World()
