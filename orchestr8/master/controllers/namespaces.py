@@ -9,14 +9,18 @@ Source: Kubernetes, "Namespaces" and the finalizer "kubernetes".
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from datetime import datetime
 
 import msgspec
 
+from orchestr8.api import kinds
 from orchestr8.api.config import NAMESPACE_FINALIZER, Namespace, NamespaceCondition
+from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.status import transition_time
 from orchestr8.clock import to_seconds
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
@@ -24,6 +28,17 @@ from orchestr8.store.plan import NOTHING, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change, View
 
 DELETED_AT_ONCE = 500
+# Clients wait for these conditions to appear. The first three never fail here: the store knows all of its kinds.
+_NOTHING_IN_THE_WAY = {
+    "NamespaceDeletionDiscoveryFailure": ("ResourcesDiscovered", "All resources successfully discovered"),
+    "NamespaceDeletionGroupVersionParsingFailure": ("ParsedGroupVersions", "All legacy kube types successfully parsed"),
+    "NamespaceDeletionContentFailure": (
+        "ContentDeleted",
+        "All content successfully deleted, may be waiting on finalization",
+    ),
+    "NamespaceContentRemaining": ("ContentRemoved", "All content successfully removed"),
+    "NamespaceFinalizersRemaining": ("ContentHasNoFinalizers", "All content-preserving finalizers finished"),
+}
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
@@ -38,13 +53,13 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if namespace is None:
         return Plan(removals)
     if content:
-        terminating = _with_remaining(namespace, content, now.wall)
+        terminating = _with_remaining(view, namespace, content, now.wall)
         return Plan((*removals, *([UpdateStatus(terminating)] if terminating != namespace else [])))
     finalizers = tuple(name for name in namespace.spec.finalizers if name != NAMESPACE_FINALIZER)
     if finalizers == namespace.spec.finalizers:
         return NOTHING
     spec = msgspec.structs.replace(namespace.spec, finalizers=finalizers)
-    return Plan((Update(msgspec.structs.replace(namespace, spec=spec)),))
+    return Plan((Update(msgspec.structs.replace(_with_remaining(view, namespace, [], now.wall), spec=spec)),))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -62,29 +77,36 @@ def all_keys(view: View) -> Iterator[Key]:
         yield stored.key
 
 
-def _with_remaining(namespace: Namespace, content: list[Object], now: datetime) -> Namespace:
+def _with_remaining(view: View, namespace: Namespace, content: list[Object], now: datetime) -> Namespace:
     """Return the namespace with conditions that say what is waited for."""
-    kinds: dict[str, int] = {}
-    finalizers: dict[str, int] = {}
-    for obj in content:
-        kinds[obj.kind] = kinds.get(obj.kind, 0) + 1
-        for name in obj.metadata.finalizers:
-            finalizers[name] = finalizers.get(name, 0) + 1
-    conditions = (
-        _condition("NamespaceContentRemaining", "SomeResourcesRemain", "Some resources are remaining", kinds),
-        _condition("NamespaceFinalizersRemaining", "SomeFinalizersRemain", "Some content has finalizers", finalizers),
-    )
+    counts = Counter(kinds.name_of(obj) for obj in content)
+    finalizers = Counter(name for obj in content for name in obj.metadata.finalizers)
+    conditions = {type_: ("False", reason, message) for type_, (reason, message) in _NOTHING_IN_THE_WAY.items()}
+    if counts:
+        remaining = _instances(f"{_resource(view, kind)} has {count}" for kind, count in counts.items())
+        message = f"Some resources are remaining: {remaining}"
+        conditions["NamespaceContentRemaining"] = "True", "SomeResourcesRemain", message
+    if finalizers:
+        held = _instances(f"{name} in {count}" for name, count in finalizers.items())
+        message = f"Some content in the namespace has finalizers remaining: {held}"
+        conditions["NamespaceFinalizersRemaining"] = "True", "SomeFinalizersRemain", message
     known = {each.type: each for each in namespace.status.conditions}
-    for condition in conditions:
-        before = known.get(condition.type)
-        if before is None or (before.status, before.message) != (condition.status, condition.message):
-            known[condition.type] = msgspec.structs.replace(condition, last_transition_time=to_seconds(now))
+    for type_, (value, reason, message) in conditions.items():
+        changed_at = transition_time(known.get(type_), value, to_seconds(now))
+        known[type_] = NamespaceCondition(
+            type=type_, status=value, reason=reason, message=message, last_transition_time=changed_at
+        )
     status = msgspec.structs.replace(namespace.status, phase="Terminating", conditions=tuple(known.values()))
     return msgspec.structs.replace(namespace, status=status)
 
 
-def _condition(kind: str, reason: str, message: str, counts: dict[str, int]) -> NamespaceCondition:
-    if not counts:
-        return NamespaceCondition(type=kind, status="False", reason="ContentRemoved", message="")
-    listed = ", ".join(sorted(counts))
-    return NamespaceCondition(type=kind, status="True", reason=reason, message=f"{message}: {listed}")
+def _instances(counts: Iterable[str]) -> str:
+    return ", ".join(f"{each} resource instances" for each in sorted(counts))
+
+
+def _resource(view: View, kind_name: str) -> str:
+    """Return plural and group of a kind, such as ``pods.`` or ``deployments.apps``."""
+    kind = kinds.by_name(kind_name)
+    defined = (each.spec for each in view.list(CustomResourceDefinition) if each.spec.group == kind.group)
+    plural = next((spec.names.plural for spec in defined if spec.names.kind == kind.kind), kind.plural)
+    return f"{plural}.{kind.group}"

@@ -219,7 +219,17 @@ def test_a_namespace_ends_when_first_its_pods_and_then_everything_in_it_is_gone(
     terminating = world.get(Namespace, "default", "")
     assert terminating.status.phase == "Terminating"
     conditions = {each.type: (each.status, each.message) for each in terminating.status.conditions}
-    assert conditions["NamespaceContentRemaining"] == ("True", "Some resources are remaining: ConfigMap, Pod, Service")
+    remaining = ", ".join(f"{each}. has 1 resource instances" for each in ("configmaps", "pods", "services"))
+    assert conditions == {
+        "NamespaceDeletionDiscoveryFailure": ("False", "All resources successfully discovered"),
+        "NamespaceDeletionGroupVersionParsingFailure": ("False", "All legacy kube types successfully parsed"),
+        "NamespaceDeletionContentFailure": (
+            "False",
+            "All content successfully deleted, may be waiting on finalization",
+        ),
+        "NamespaceContentRemaining": ("True", f"Some resources are remaining: {remaining}"),
+        "NamespaceFinalizersRemaining": ("False", "All content-preserving finalizers finished"),
+    }
     ending = world.get(Pod, "a")
     assert ending.metadata.deletion_timestamp is not None
     world.remove(ending)
