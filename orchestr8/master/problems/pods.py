@@ -6,6 +6,7 @@ The reasons are those that Kubernetes puts into container states and events.
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Iterator, Sequence
 
 from orchestr8.api.events import Event
@@ -17,6 +18,7 @@ from orchestr8.master.problems import Problem
 NODE_NOT_READY = "NodeNotReady"
 _CRASHES = "CrashLoopBackOff"
 _SETTLED_SECONDS = 60  # a container that runs so long has not ended at once again
+_NOT_SET_UP = re.compile(r'MountVolume.SetUp failed(?: for (volume "[^"]*") )?:')
 _SLOW_SECONDS = 60  # what takes longer to start without a word is told
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 _UNREACHABLE = ("connection refused", "no such host", "timeout", "unreachable", "no route to host", "sent nothing for")
@@ -124,7 +126,7 @@ def _of_preparation(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Prob
     message = pod.status.message or ""
     if message:
         reason = next((each.reason for each in _newest_first(events) if each.message == message), None)
-        cause = message.replace("MountVolume.SetUp failed", "a volume cannot be made ready")
+        cause = _NOT_SET_UP.sub(lambda match: f"{match[1] or 'a volume'} cannot be made ready:", message)
         return _made(pod, reason or "ContainerCreating", cause, _remedy_of(pod, reason or "", message))
     begun = pod.status.start_time or pod.metadata.creation_timestamp
     if begun is None or (now - begun).total_seconds() < _SLOW_SECONDS or _is_fetching(pod):

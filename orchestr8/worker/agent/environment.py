@@ -19,7 +19,15 @@ from typing import Protocol
 from orchestr8.api import quantity
 from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.network.service import Service
-from orchestr8.api.pods.pod import Container, EnvVar, ObjectFieldSelector, Pod, ResourceFieldSelector
+from orchestr8.api.pods.pod import (
+    ConfigMapKeySelector,
+    Container,
+    EnvVar,
+    ObjectFieldSelector,
+    Pod,
+    ResourceFieldSelector,
+    SecretKeySelector,
+)
 from orchestr8.errors import Orchestr8Error
 from orchestr8.limits import KIB, MIB
 
@@ -148,14 +156,14 @@ def _all_of(pod: Pod, source: object, lookup: Lookup) -> Mapping[str, str]:
         config_map = lookup.config_map(namespace, reference.name or "")
         if config_map is not None:
             return config_map.data
-        return _absent(f"configmap {reference.name!r} not found", reference.optional)
+        return _absent(f'configmap "{reference.name}" not found', reference.optional)
     reference = getattr(source, "secret_ref", None)
     if reference is None:
         return {}
     secret = lookup.secret(namespace, reference.name or "")
     if secret is not None:
         return {key: value.decode(errors="replace") for key, value in secret.data.items()}
-    return _absent(f"secret {reference.name!r} not found", reference.optional)
+    return _absent(f'secret "{reference.name}" not found', reference.optional)
 
 
 def _absent(message: str, optional: bool | None) -> Mapping[str, str]:
@@ -184,20 +192,24 @@ def _value(
         reference = source.config_map_key_ref
         config_map = lookup.config_map(namespace, reference.name or "")
         data = None if config_map is None else config_map.data.get(reference.key)
-        return _one(data, f"configmap {reference.name!r}", reference.key, config_map is None, reference.optional)
+        return _one(data, "ConfigMap", namespace, reference, config_map is None)
     if source.secret_key_ref is not None:
         key = source.secret_key_ref
         secret = lookup.secret(namespace, key.name or "")
         raw = None if secret is None else secret.data.get(key.key)
         text = None if raw is None else raw.decode(errors="replace")
-        return _one(text, f"secret {key.name!r}", key.key, secret is None, key.optional)
+        return _one(text, "Secret", namespace, key, secret is None)
     raise ConfigMissing(f"env {variable.name!r}: this kind of valueFrom is not supported")
 
 
-def _one(value: str | None, what: str, key: str, missing: bool, optional: bool | None) -> str | None:
-    if value is None and not optional:
-        raise ConfigMissing(f"{what} not found" if missing else f"couldn't find key {key} in {what}")
-    return value
+def _one(
+    value: str | None, kind: str, namespace: str, source: ConfigMapKeySelector | SecretKeySelector, missing: bool
+) -> str | None:
+    if value is not None or source.optional:
+        return value
+    if missing:
+        raise ConfigMissing(f'{kind.lower()} "{source.name}" not found')
+    raise ConfigMissing(f"couldn't find key {source.key} in {kind} {namespace}/{source.name}")
 
 
 def service_links(pod: Pod, services: Iterable[Service]) -> dict[str, str]:

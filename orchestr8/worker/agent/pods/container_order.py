@@ -34,6 +34,13 @@ def is_initialized(pod: Pod, observed: ObservedPod) -> bool:
     return all(_passed(container, observed) for container in pod.spec.init_containers)
 
 
+def incomplete_init_containers(pod: Pod, observed: ObservedPod) -> list[str]:
+    """Return the names of the init containers that the main containers still wait for."""
+    if is_initialized(pod, observed):
+        return []
+    return [container.name for container in pod.spec.init_containers if not _passed(container, observed)]
+
+
 def current_init_container(pod: Pod, observed: ObservedPod) -> Container | None:
     """Return the init container whose turn it is; None when all have finished."""
     if is_initialized(pod, observed):

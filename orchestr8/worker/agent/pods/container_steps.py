@@ -117,7 +117,8 @@ class ContainerSteps:
     ) -> bool:
         """Run the preStop hook. Return whether there was one, and time for it."""
         container = container_order.step_container(pod, step.container)
-        self._event(pod, "Normal", "Killing", f"Stopping container {container.name}: {step.why}", container.name)
+        why = step.why if isinstance(step, decision.StopContainer) else ""
+        self._event(pod, "Normal", "Killing", why or f"Stopping container {container.name}", container.name)
         hook = container.lifecycle.pre_stop if container.lifecycle is not None else None
         if hook is None or step.deadline <= self._clock.monotonic_seconds():
             return False

@@ -64,13 +64,13 @@ class StartContainer(PodStep, frozen=True, kw_only=True):
 class StopContainer(PodStep, frozen=True, kw_only=True):
     """Run a container's preStop hook and stop it.
 
-    ``deadline``: monotonic time of SIGKILL, but ``least_seconds`` after SIGTERM. ``why``: for the event. ``again``: it
-    is started again whatever its exit code and the restart policy say.
+    ``deadline``: monotonic time of SIGKILL, but ``least_seconds`` after SIGTERM. ``again``: it is started again
+    whatever its exit code and the restart policy say. ``why``: what its event says in place of "Stopping container".
     """
 
     container_id: str
     deadline: float
-    why: str
+    why: str = ""
     least_seconds: float = 0.0
     again: bool = False
 
@@ -86,7 +86,6 @@ class RunPreStop(PodStep, frozen=True, kw_only=True):
 
     container_id: str
     deadline: float
-    why: str
 
 
 class ReadMessage(PodStep, frozen=True, kw_only=True):

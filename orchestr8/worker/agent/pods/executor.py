@@ -34,7 +34,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     kernel_parameters,
     resolv_conf,
 )
-from orchestr8.worker.agent.volumes.plan import VolumePending
+from orchestr8.worker.agent.volumes.plan import VolumePending, VolumeSourceMissing
 from orchestr8.worker.dns import base as dns
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.policy.resolve import policy_of
@@ -131,6 +131,9 @@ class PodSteps:
             paths[RESOLV_CONF] = await host.write_pod_file(self._uid, "resolv.conf", resolver)
         except VolumePending as error:
             return self.problem(pod, "VolumeNotReady", error.message)
+        except VolumeSourceMissing as error:
+            message = f'MountVolume.SetUp failed for volume "{error.volume}" : {error.message}'
+            return self.problem(pod, "FailedMount", message)
         except (ConfigMissing, VolumeFailed) as error:
             return self.problem(pod, "FailedMount", f"MountVolume.SetUp failed: {error.message}")
         return lambda now: msgspec.structs.replace(

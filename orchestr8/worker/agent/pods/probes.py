@@ -127,7 +127,7 @@ async def run_probes(
 
     startup = container.startup_probe if not verdict.started else None
     if startup is not None and not await _until_started(startup, attempt, complain):
-        tell(unhealthy="startup probe failed")
+        tell(unhealthy="failed startup probe")
         return
     tell(started=True, ready=verdict.ready or container.readiness_probe is None)
     async with trio.open_nursery() as nursery:
@@ -141,7 +141,7 @@ async def run_probes(
                 "Liveness",
                 container.liveness_probe,
                 attempt,
-                lambda ok: tell(unhealthy="" if ok else "liveness probe failed"),
+                lambda ok: tell(unhealthy="" if ok else "failed liveness probe"),
                 complain,
             )
 
@@ -232,7 +232,7 @@ async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime) -
     except Orchestr8Error as error:
         raise ProbeFailed(error.message) from error
     if code != 0:
-        raise ProbeFailed(f"command ended with {code}: {output.decode(errors='replace').strip()}")
+        raise ProbeFailed(output.decode(errors="replace").strip() or f"command ended with {code}")
 
 
 async def _http_get(action: HTTPGetAction, container: Container, ip: str, host: Host) -> None:

@@ -24,10 +24,11 @@ from orchestr8.api.pods.pod import (
     ResourceRequirements,
 )
 from orchestr8.api.pods.resources import qos_class
-from orchestr8.api.status import transition_time
+from orchestr8.api.status import find_condition, transition_time
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_order import (
+    incomplete_init_containers,
     is_initialized,
     terminal_phase,
     will_restart,
@@ -42,7 +43,6 @@ _RESIZING = ("PodResizePending", "PodResizeInProgress")
 _DISRUPTED = "DisruptionTarget"
 _CRASH_LOOP = "CrashLoopBackOff"
 _IMAGE_BACKOFF = "ImagePullBackOff"
-_BACKOFF_REASONS = {"ErrImagePull": _IMAGE_BACKOFF}
 
 
 def pod_status(
@@ -146,7 +146,7 @@ def _conditions(
     ending = observed.ending
     completed = phase == "Succeeded"
     unready = [status.name for status in ready_ones if not status.ready]
-    uninitialized = [item.name for item in pod.spec.init_containers] if not is_initialized(pod, observed) else []
+    uninitialized = incomplete_init_containers(pod, observed)
     reason, message = ("PodCompleted", "") if completed else ("ContainersNotReady", _unready(unready))
     if phase == "Failed":
         reason, message = "PodFailed", ""
@@ -163,7 +163,10 @@ def _conditions(
     closed = [gate for gate in gates if gate not in before or before[gate].status != "True"]
     pod_ready, pod_reason, pod_message = ready and not closed, reason, message
     if ready and closed:
-        pod_reason, pod_message = "ReadinessGatesNotReady", f"readiness gates not true: [{' '.join(closed)}]"
+        pod_reason, pod_message = (
+            "ReadinessGatesNotReady",
+            ", ".join(_closed(gate, before.get(gate)) for gate in closed),
+        )
     table = [
         ("PodReadyToStartContainers", sandboxed, "", ""),
         ("Initialized", not uninitialized, init_reason or ("PodCompleted" if completed else ""), init_message),
@@ -173,12 +176,12 @@ def _conditions(
     ]
     for type_, status, why, text in table:
         shown_reason = why if not status or completed else ""
-        yield _condition(before.get(type_), type_, status, shown_reason, text if not status else "", now)
+        yield _condition(pod, type_, status, shown_reason, text if not status else "", now)
     if ending is not None and ending.reason == EVICTED:
         own_types.add(_DISRUPTED)
-        yield _condition(before.get(_DISRUPTED), _DISRUPTED, True, "TerminationByKubelet", ending.message, now)
+        yield _condition(pod, _DISRUPTED, True, "TerminationByKubelet", ending.message, now)
     for type_, why, text in _resizing(pod, observed):
-        yield _condition(before.get(type_), type_, True, why, text, now)
+        yield _condition(pod, type_, True, why, text, now)
     yield from (condition for condition in pod.status.conditions if condition.type not in own_types)
 
 
@@ -196,20 +199,25 @@ def _resizing(pod: Pod, observed: ObservedPod) -> Iterable[tuple[str, str, str]]
             return
 
 
+def _closed(gate: str, condition: PodCondition | None) -> str:
+    if condition is None:
+        return f'corresponding condition of pod readiness gate "{gate}" does not exist.'
+    return f'the status of pod readiness gate "{gate}" is not "True", but {condition.status}'
+
+
 def _unready(names: Sequence[str]) -> str:
     return f"containers with unready status: [{' '.join(names)}]"
 
 
-def _condition(
-    before: PodCondition | None, type_: str, status: bool, reason: str, message: str, now: dt.datetime
-) -> PodCondition:
+def _condition(pod: Pod, type_: str, status: bool, reason: str, message: str, now: dt.datetime) -> PodCondition:
     text = "True" if status else "False"
     return PodCondition(
         type=type_,
         status=text,
         reason=reason or None,
         message=message or None,
-        last_transition_time=transition_time(before, text, now),
+        last_transition_time=transition_time(find_condition(pod, type_), text, now),
+        observed_generation=pod.metadata.generation,
     )
 
 
@@ -250,15 +258,16 @@ def _current(
     ended = latest is not None and latest.phase is ContainerPhase.EXITED
     problem = observed.problems.get(container.name)
     if problem is not None and (latest is None or will_restart(pod, container, latest, observed)):
-        reason = problem.reason
-        if now_seconds >= problem.since + ERROR_SHOWN_SECONDS:
-            reason = _BACKOFF_REASONS.get(reason, reason)
-        return _waiting(reason, problem.message)
+        if problem.reason == "ErrImagePull" and now_seconds >= problem.since + ERROR_SHOWN_SECONDS:
+            message = f'Back-off pulling image "{problem.image}": ErrImagePull: {problem.message}'
+            return _waiting(_IMAGE_BACKOFF, message)
+        return _waiting(problem.reason, problem.message)
     if latest is not None and ended:
         if will_restart(pod, container, latest, observed) and restart_at(observed, latest) > now_seconds:
-            seconds = round(observed.backoff_seconds.get(container.name, 0.0))
+            minutes, seconds = divmod(round(observed.backoff_seconds.get(container.name, 0.0)), 60)
+            delay = f"{minutes}m{seconds}s" if minutes else f"{seconds}s"
             name = f"{container.name} pod={_full_name(pod)}"
-            return _waiting(_CRASH_LOOP, f"back-off {seconds}s restarting failed container={name}")
+            return _waiting(_CRASH_LOOP, f"back-off {delay} restarting failed container={name}")
         return ContainerState(terminated=_terminated(latest, observed))
     reason = "PodInitializing" if pod.spec.init_containers else "ContainerCreating"
     return _waiting(reason, observed.pulls.get(container.name, ""))

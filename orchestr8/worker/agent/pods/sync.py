@@ -51,7 +51,7 @@ def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodSte
     if desired.stop_deadline is not None:
         return _stop(pod, observed, busy, desired.stop_deadline)
     if observed.halting is not None:
-        return _halt(pod, observed, busy, observed.halting, "the host is shutting down")
+        return _halt(pod, observed, busy, observed.halting)
     if container_order.outcome(pod, observed) is not None:
         return _end(pod, observed, busy)
     steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now), *_ended_container_steps(observed)]
@@ -76,8 +76,7 @@ def _pod_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]
     elif observed.sandbox.network_pid == 0:
         if observed.running():  # they are not in the namespaces that a new sandbox process would make
             yield from (
-                StopContainer(container=state.name, container_id=state.id, deadline=now, why="its sandbox has ended")
-                for state in observed.running()
+                StopContainer(container=state.name, container_id=state.id, deadline=now) for state in observed.running()
             )
         else:
             yield PrepareSandbox(sandbox_id=observed.sandbox.id)
@@ -104,7 +103,8 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
         if not verdict.unhealthy:
             return _image_change(pod, container, state, now) or _resize_step(pod, container, state, observed, now)
         deadline = now + _liveness_grace(pod, container)
-        return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=verdict.unhealthy)
+        why = f"Container {container.name} {verdict.unhealthy}, will be restarted"
+        return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why)
     if _is_backing_off(observed.problems.get(container.name), now):
         return None
     if state is not None and state.phase is ContainerPhase.CREATED:
@@ -125,7 +125,7 @@ def _image_change(pod: Pod, container: Container, state: RuntimeContainer, now: 
     an earlier version does not say what it was made of, and is left alone."""
     if state.labels.get(LABEL_IMAGE, container.image) == container.image:
         return None
-    deadline, why = now + pods_grace_seconds(pod), "its image is changed"
+    deadline, why = now + pods_grace_seconds(pod), f"Container {container.name} definition changed, will be restarted"
     return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why, again=True)
 
 
@@ -142,7 +142,7 @@ def _resize_step(
         return None
     if applied is not None and allocation.needs_restart(container, applied):
         deadline = now + pods_grace_seconds(pod)
-        why = "its resources are changed"
+        why = f"Container {container.name} resize requires restart"
         return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why, again=True)
     return ResizeContainer(container=container.name, container_id=state.id)
 
@@ -219,7 +219,7 @@ def _wake_at(pod: Pod, observed: ObservedPod, now: float) -> float | None:
 
 
 def _stop(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
-    decision = _halt(pod, observed, busy, deadline, "the pod is stopped")
+    decision = _halt(pod, observed, busy, deadline)
     if not observed.running() and not busy:
         return msgspec.structs.replace(decision, steps=(RemovePod(),))
     return decision
@@ -228,22 +228,19 @@ def _stop(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline
 def _end(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> PodDecision:
     """Stop what still runs of a pod whose end is clear; its dead containers stay for their logs."""
     ending = observed.ending
-    deadline, why = (
-        container_order.ended_at(pod, observed) + pods_grace_seconds(pod),
-        "the pod's main containers have ended",
-    )
+    deadline = container_order.ended_at(pod, observed) + pods_grace_seconds(pod)
     if ending is not None:
         if ending.reason == EVICTED and not observed.running() and not busy:
             left = observed.sandbox is not None or observed.files_ready
             return PodDecision(steps=(FreePod(),) if left else ())
-        deadline, why = ending.deadline, ending.message
-    decision = _halt(pod, observed, busy, deadline, why)
+        deadline = ending.deadline
+    decision = _halt(pod, observed, busy, deadline)
     return msgspec.structs.replace(
         decision, steps=decision.steps + _not_under_way([*_ended_container_steps(observed)], busy)
     )
 
 
-def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float, why: str) -> PodDecision:
+def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline: float) -> PodDecision:
     late = {
         key for key, step in busy.items() if isinstance(step, StopContainer | RunPreStop) and step.deadline > deadline
     }
@@ -256,13 +253,12 @@ def _halt(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep], deadline
             container=state.name,
             container_id=state.id,
             deadline=deadline,
-            why=why,
             least_seconds=SIDECAR_GRACE_SECONDS if state.name in companions else 0.0,
         )
         for state in first
     ]
     steps += [
-        RunPreStop(container=container.name, container_id=state.id, deadline=deadline, why=why)
+        RunPreStop(container=container.name, container_id=state.id, deadline=deadline)
         for container in pod.spec.sidecars
         if container.lifecycle is not None
         and container.lifecycle.pre_stop is not None

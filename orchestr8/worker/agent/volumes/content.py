@@ -32,7 +32,6 @@ from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 DEFAULT_FILE_MODE = 0o644
-_OWNER_READS, _EVERYBODY_READS = 0o400, 0o444
 _OWNER_ALONE = 0o600
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 _GROUP_READS = 0o440  # as in Kubernetes: owner and group may read what fsGroup owns
@@ -113,8 +112,8 @@ def _projected(
         token = context.tokens.get((volume, token_source.path))
         if token is None:  # No master could be asked. The file appears when one is back.
             return {}
-        return {path: _token(context.pod, token, user if token_source.user is None else token_source.user)}
-    if (bundle := source.cluster_trust_bundle) is not None:
+        contents, owner = {path: token}, token_source.user
+    elif (bundle := source.cluster_trust_bundle) is not None:
         contents, owner = {bundle.path: _trusted(context, bundle)}, bundle.user
     elif (certificate := source.pod_certificate) is not None:
         contents, owner = {path: context.tokens[volume, path] for path in certificate.paths.values()}, certificate.user
@@ -150,16 +149,6 @@ def _trusted(context: FileContext, source: ClusterTrustBundleProjection) -> byte
     return "".join(sorted({block for each in meant for block in pem_blocks(each.spec.trust_bundle)})).encode()
 
 
-def _token(pod: Pod, token: bytes, owner: int | None) -> VolumeFile:
-    """Return the file of a token. Only its user may read it where he is known; one that only the image names is not,
-    and has to read it all the same."""
-    if owner is None:
-        owner = _only_user(pod)
-    if owner is None and fs_group(pod) is None:
-        return VolumeFile(token, _EVERYBODY_READS)
-    return VolumeFile(token, _OWNER_READS, owner or 0)
-
-
 def _only_user(pod: Pod) -> int | None:
     """Return the user whom all containers run as; None: there are several, or the images name them."""
     shared, containers = pod.spec.security_context, pod.spec.init_and_main_containers
@@ -174,7 +163,7 @@ def _config_map(context: FileContext, source: ConfigMapVolumeSource | ConfigMapP
     if config_map is not None:
         return {key: text.encode() for key, text in config_map.data.items()} | config_map.binary_data
     if not source.optional:
-        raise ConfigMissing(f"configmap {source.name!r} not found")
+        raise ConfigMissing(f'configmap "{source.name}" not found')
     return {}
 
 
@@ -184,7 +173,7 @@ def _secret(context: FileContext, source: SecretVolumeSource | SecretProjection)
     if secret is not None:
         return secret.data
     if not source.optional:
-        raise ConfigMissing(f"secret {name!r} not found")
+        raise ConfigMissing(f'secret "{name}" not found')
     return {}
 
 
@@ -204,7 +193,9 @@ def _entries(
             path = checked_relative_path(item.path, f"items of volume {volume!r}")
             files[path] = VolumeFile(data[item.key], _or(item.mode, mode), _user(item, default_user))
         elif not source.optional:
-            raise ConfigMissing(f"volume {volume!r} asks for key {item.key!r}, which is not there")
+            if isinstance(source, SecretVolumeSource | SecretProjection):
+                raise ConfigMissing(f"references non-existent secret key: {item.key}")
+            raise ConfigMissing(f"configmap references non-existent config key: {item.key}")
     return files
 
 

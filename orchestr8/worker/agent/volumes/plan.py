@@ -23,7 +23,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
-from orchestr8.worker.agent.environment import Lookup
+from orchestr8.worker.agent.environment import ConfigMissing, Lookup
 from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed
 from orchestr8.worker.agent.volumes.content import FileContext, generated_files, is_generated
@@ -33,6 +33,14 @@ class VolumePending(Orchestr8Error):
     """Raised when the claim has no volume yet, as far as this node knows; it will learn of it."""
 
     code = "VolumePending"
+
+
+class VolumeSourceMissing(ConfigMissing):
+    """Raised when what the files of ``volume`` are made from is not there."""
+
+    def __init__(self, volume: str, message: str) -> None:
+        super().__init__(message)
+        self.volume = volume
 
 
 class VolumeLookup(Lookup, Protocol):
@@ -141,9 +149,11 @@ def _own(volume: Volume, context: FileContext, prefixes: tuple[str, ...]) -> Vol
     if volume.nfs is not None:
         return NfsMount(name=volume.name, share=_share(volume.nfs, ()))
     if is_generated(volume):
-        return GeneratedFiles(
-            name=volume.name, files=generated_files(volume, context), secret=volume.config_map is None
-        )
+        try:
+            files = generated_files(volume, context)
+        except ConfigMissing as error:
+            raise VolumeSourceMissing(volume.name, error.message) from error
+        return GeneratedFiles(name=volume.name, files=files, secret=volume.config_map is None)
     if all(getattr(volume, name) is None for name in volume.__struct_fields__ if name != "name"):
         return EmptyDir(name=volume.name, in_memory=False, size_bytes=0)  # as in Kubernetes
     raise VolumeFailed(f"volume {volume.name!r} has a source that is not mounted here")

@@ -96,6 +96,13 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
             "--previous",
         ),
         (
+            placed(
+                waiting("ContainerCreating"), message='MountVolume.SetUp failed for volume "v" : secret "s" not found'
+            ),
+            'volume "v" cannot be made ready: secret "s" not found',
+            "",
+        ),
+        (
             placed(waiting("ContainerCreating"), message="MountVolume.SetUp failed: No space left on device"),
             "No space left on device",
             "free space on node w1",

@@ -269,6 +269,7 @@ async def test_a_failing_liveness_probe_restarts_the_container(autojump_clock: M
         w.host.http = refuse
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 1)
         assert ("Unhealthy", "Liveness probe failed: connection refused") in w.cluster.events
+        assert ("Killing", "Container main failed liveness probe, will be restarted") in w.cluster.events
 
 
 async def test_a_startup_probe_holds_back_liveness(autojump_clock: MockClock) -> None:

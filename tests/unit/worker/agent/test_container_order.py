@@ -100,9 +100,7 @@ def test_init_containers_run_again_in_a_sandbox_that_was_started_again() -> None
 def test_a_pod_that_is_ended_by_its_node_stops_and_stays_failed() -> None:
     ending = PodEnding(reason="DeadlineExceeded", message="too long", deadline=110.0)
     running = msgspec.structs.replace(seen(state("main")), ending=ending)
-    assert steps(pod(), running) == [
-        StopContainer(container="main", container_id="main-0", deadline=110.0, why="too long")
-    ]
+    assert steps(pod(), running) == [StopContainer(container="main", container_id="main-0", deadline=110.0)]
     ended = msgspec.structs.replace(seen(state("main", phase="exited", code=0)), ending=ending)
     assert container_order.terminal_phase(pod(), ended) == "Failed" and steps(pod(), ended) == []
 

@@ -160,9 +160,12 @@ def test_resources_are_told_in_units_of_the_divisor_and_an_absent_limit_is_the_n
 @pytest.mark.parametrize(
     ("source", "message"),
     [
-        ({"config_map_key_ref": ConfigMapKeySelector(name="none", key="a")}, "configmap 'none' not found"),
-        ({"config_map_key_ref": ConfigMapKeySelector(name="conf", key="z")}, "couldn't find key z in configmap 'conf'"),
-        ({"secret_key_ref": SecretKeySelector(name="none", key="a")}, "secret 'none' not found"),
+        ({"config_map_key_ref": ConfigMapKeySelector(name="none", key="a")}, 'configmap "none" not found'),
+        (
+            {"config_map_key_ref": ConfigMapKeySelector(name="conf", key="z")},
+            "couldn't find key z in ConfigMap default/conf",
+        ),
+        ({"secret_key_ref": SecretKeySelector(name="none", key="a")}, 'secret "none" not found'),
         ({"field_ref": ObjectFieldSelector(field_path="spec.tolerations")}, "not a field"),
     ],
 )

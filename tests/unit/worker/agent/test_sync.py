@@ -128,7 +128,7 @@ def test_a_restart_that_waits_says_when_to_look_again() -> None:
 
 def test_an_unhealthy_container_is_stopped_with_its_grace() -> None:
     seen = observed(state())
-    verdict = ProbeState(container_id="main-0", started=True, unhealthy="liveness probe failed")
+    verdict = ProbeState(container_id="main-0", started=True, unhealthy="failed liveness probe")
     seen = msgspec.structs.replace(seen, probes={"main": verdict})
     (step,) = steps(pod(termination_grace_period_seconds=7), seen)
     assert isinstance(step, StopContainer) and step.deadline == 107.0
@@ -198,7 +198,7 @@ def test_stopping_kills_all_at_once_and_removes_when_nothing_runs_or_is_under_wa
 
 def test_stopping_gives_up_pulls_and_stops_that_have_more_time_than_is_left() -> None:
     pull = EnsureImage(container="a", image="i", policy="Always")
-    patient = StopContainer(container="b", container_id="b-0", deadline=600.0, why="")
+    patient = StopContainer(container="b", container_id="b-0", deadline=600.0)
     busy: dict[str, PodStep] = {pull.key: pull, patient.key: patient}
     decision = decide(DesiredPod(pod=TWO, stop_deadline=130.0), observed(state("b")), busy, 100.0)
     assert decision.cancel == {pull.key, patient.key}

@@ -85,9 +85,9 @@ def test_volumes_become_folders_and_files_with_their_modes() -> None:
 
 
 def test_a_missing_source_holds_the_pod_unless_it_is_optional() -> None:
-    with pytest.raises(ConfigMissing, match="secret 'none' not found"):
+    with pytest.raises(ConfigMissing, match='secret "none" not found'):
         planned(Volume(name="v", secret=SecretVolumeSource(secret_name="none")))
-    with pytest.raises(ConfigMissing, match="asks for key 'z'"):
+    with pytest.raises(ConfigMissing, match="references non-existent config key: z"):
         planned(Volume(name="v", config_map=ConfigMapVolumeSource(name="conf", items=(KeyToPath(key="z", path="z"),))))
     optional = Volume(name="v", config_map=ConfigMapVolumeSource(name="none", optional=True))
     assert planned(optional) == [plan.GeneratedFiles(name="v", files={}, secret=False)]

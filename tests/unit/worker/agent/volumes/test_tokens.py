@@ -108,11 +108,11 @@ async def test_a_host_that_boots_without_masters_starts_its_pods_and_they_get_th
 @pytest.mark.parametrize(
     ("spec", "mode", "uid", "gid"),
     [
-        ({}, 0o444, 0, None),
-        ({"security_context": PodSecurityContext(run_as_user=7)}, 0o400, 7, None),
-        ({"containers": (container(security_context=SecurityContext(run_as_user=8)),)}, 0o400, 8, None),
-        ({"security_context": PodSecurityContext(fs_group=9)}, 0o440, 0, 9),
-        ({"security_context": PodSecurityContext(run_as_user=7, fs_group=9)}, 0o440, 7, 9),
+        ({}, 0o644, 0, None),
+        ({"security_context": PodSecurityContext(run_as_user=7)}, 0o600, 7, None),
+        ({"containers": (container(security_context=SecurityContext(run_as_user=8)),)}, 0o600, 8, None),
+        ({"security_context": PodSecurityContext(fs_group=9)}, 0o640, 0, 9),
+        ({"security_context": PodSecurityContext(run_as_user=7, fs_group=9)}, 0o640, 7, 9),
     ],
 )
 def test_a_token_is_read_by_the_pods_user_or_group(spec: Any, mode: int, uid: int, gid: int | None) -> None:
