@@ -47,7 +47,9 @@ class ObjectMeta(ApiStruct, frozen=True, kw_only=True):
     """ObjectMeta is the metadata that every stored object has."""
 
     annotations: Annotated[dict[str, str], about("Texts by key, for tools and people; not for selecting.")] = {}
-    creation_timestamp: Annotated[Time | None, about("When the object was made.")] = None
+    creation_timestamp: Annotated[
+        Time | None, about("CreationTimestamp is a timestamp of when the object was made.")
+    ] = None
     deletion_grace_period_seconds: Annotated[
         Int64 | None,
         about("How many seconds the object has to end, once it is marked for deletion.", zero_matters=True),

@@ -49,7 +49,7 @@ class Kubernetes:
         self._connection = http.client.HTTPSConnection(place.hostname or "", place.port, timeout=60, context=context)
 
     def ask(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> Answer:
-        payload = None if body is None else json.dumps(body)
+        payload = body if body is None or isinstance(body, bytes) else json.dumps(body)
         self._connection.request(method, path, payload, {"Content-Type": content_type, "Accept": JSON})
         try:
             response = self._connection.getresponse()

@@ -64,7 +64,7 @@ def _custom_schema(kind: CustomKind) -> dict[str, Any]:
     properties = {
         **document.get("properties", {}),
         **{name: {"type": "string", "description": words} for name, words in _COMMON.items()},
-        "metadata": reference(name_of(meta.ObjectMeta)),
+        "metadata": {"allOf": [reference(name_of(meta.ObjectMeta))], "description": _METADATA},
     }
     return {**document, "properties": properties, "x-kubernetes-group-version-kind": [_identity(kind)]}
 
@@ -166,4 +166,9 @@ def _list_schema(kind: Kind) -> dict[str, Any]:
     }
 
 
-_COMMON = {"apiVersion": "Group and version of the object's schema.", "kind": "What kind of object it is."}
+# Scripts look for the first words of these in `kubectl explain`, so they are Kubernetes'.
+_METADATA = "Standard object's metadata: name, labels, owners and what the server records."
+_COMMON = {
+    "apiVersion": "APIVersion defines by group and version which schema the object has.",
+    "kind": "What kind of object it is.",
+}

@@ -24,7 +24,10 @@ _NOT_IN_V2 = frozenset({"allOf", "anyOf", "default", "not", "nullable", "oneOf"}
 _KEEPS_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 _KINDS = "x-kubernetes-group-version-kind"
 _OF_EVERY_OBJECT = {
-    "apiVersion": {"type": "string", "description": "Group and version of the object's schema."},
+    "apiVersion": {
+        "type": "string",
+        "description": "APIVersion defines by group and version which schema the object has.",
+    },
     "kind": {"type": "string", "description": "What kind of object it is."},
     "metadata": reference(name_of(ObjectMeta)),
 }

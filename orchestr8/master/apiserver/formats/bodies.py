@@ -29,10 +29,11 @@ _YAML_THREADS = trio.CapacityLimiter(2)
 
 
 class Body(msgspec.Struct, frozen=True):
-    """Hold the value of a body, and the paths of keys that it has twice."""
+    """Hold the value of a body, and the paths of keys that it has twice. ``repeated_lines`` names those of YAML."""
 
     value: Any
     duplicates: tuple[str, ...] = ()
+    repeated_lines: tuple[str, ...] = ()
 
 
 def media_type(header: str) -> str:
@@ -71,8 +72,20 @@ async def read_config(body: bytes) -> Body:
 
 
 async def _read_yaml(body: bytes) -> Body:
-    value = await trio.to_thread.run_sync(load_yaml, body, limiter=_YAML_THREADS)
-    return Body(value, tuple(codec.check_depth(value)))
+    repeated: list[tuple[int, str]] = []
+
+    def object_of(pairs: yaml_values.Pairs) -> dict[str, Any]:
+        first = {key: index for index, (key, _, _) in reversed(list(enumerate(pairs)))}
+        repeated.extend((line, key) for index, (key, _, line) in enumerate(pairs) if index != first[key])
+        return _object_of(pairs)
+
+    value = await trio.to_thread.run_sync(load_yaml, body, object_of, limiter=_YAML_THREADS)
+    lines = tuple(f'line {line}: key "{key}" already set in map' for line, key in sorted(repeated))
+    return Body(value, tuple(codec.check_depth(value)), lines)
+
+
+def _object_of(pairs: yaml_values.Pairs) -> dict[str, Any]:
+    return codec.object_from_pairs([(key, value) for key, value, _ in pairs])
 
 
 async def read_json(body: bytes) -> Body:
@@ -95,7 +108,7 @@ def _load_json(body: bytes) -> Body:
     return Body(value, tuple(duplicates))
 
 
-def load_yaml(body: bytes) -> Any:
+def load_yaml(body: bytes, object_of: Callable[[yaml_values.Pairs], dict[str, Any]] = _object_of) -> Any:
     """Return the value of one YAML document; its objects remember duplicate keys (``codec.object_from_pairs``).
 
     Aliases are refused: a manifest that a client sends has no use for them. Raises BadRequest with the line, and
@@ -114,7 +127,7 @@ def load_yaml(body: bytes) -> Any:
                 depth=limits.JSON_DEPTH,
                 values=limits.YAML_NODES,
                 aliases=False,
-                object_of=lambda pairs: codec.object_from_pairs([(key, value) for key, value, _ in pairs]),
+                object_of=object_of,
             )
         )
     except UnicodeDecodeError as error:

@@ -61,14 +61,23 @@ _PODS_ARE_KEPT = (
 # DELETE returns the object itself for these kinds, and a Status for all others. Source: Kubernetes.
 _RETURNED_WHEN_DELETED = frozenset(
     {
+        "CSIDriver",
+        "CSINode",
+        "DeviceClass",
+        "DeviceTaintRule",
         "PersistentVolume",
         "PersistentVolumeClaim",
         "Pod",
         "PodTemplate",
+        "ResourceClaim",
+        "ResourceClaimTemplate",
         "ResourceQuota",
+        "ResourceSlice",
         "Service",
         "ServiceAccount",
         "StorageClass",
+        "VolumeAttachment",
+        "VolumeAttributesClass",
     }
 )
 
@@ -175,7 +184,7 @@ class ObjectHandler:
         config = bodies.as_object(body.value)
         await run_in_thread_if_large(len(request.body), lambda: managed_fields.check_config(target, config))
         config = local_conversion.to_stored_config(target, config)
-        warnings = options.unknown_field_warnings(target.kind, (), body.duplicates)
+        warnings = options.applied_duplicate_warnings(target.kind, body)
 
         propose = _propose_in_thread(
             request, lambda old: managed_fields.apply_config(target, old, config, writer, force)

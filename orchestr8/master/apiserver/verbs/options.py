@@ -41,6 +41,20 @@ class WriteOptions(msgspec.Struct, frozen=True):
             )
         return errors if self.validation == "Warn" else []
 
+    def applied_duplicate_warnings(self, kind: Kind, body: bodies.Body) -> list[str]:
+        """Return warnings for the duplicate keys of an applied configuration, by their lines if it is YAML.
+
+        Raises BadRequest when validation is Strict.
+        """
+        if not body.repeated_lines:
+            return self.unknown_field_warnings(kind, (), body.duplicates)
+        if self.validation == "Strict":
+            lines = "".join(f"\n  {line}" for line in body.repeated_lines[:_MAX_WARNINGS])
+            raise BadRequest(
+                f"error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:{lines}"
+            )
+        return list(body.repeated_lines) if self.validation == "Warn" else []
+
 
 def writer_of(target: ResourceTarget, request: Request, now: dt.datetime) -> FieldManager:
     """Return the field manager: ``fieldManager``, or else the client's name from its user agent.

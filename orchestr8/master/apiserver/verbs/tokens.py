@@ -13,6 +13,8 @@ import msgspec
 
 from orchestr8.api import codec
 from orchestr8.api.access.reviews import TokenRequest, TokenReview, TokenReviewStatus, UserInfo
+from orchestr8.api.meta import with_metadata
+from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest, Invalid, Unauthenticated
 from orchestr8.master import service_accounts
 from orchestr8.master.apiserver.authentication import with_default_group
@@ -38,11 +40,21 @@ class TokenHandler:
         deps = self._deps
         await deps.store.read_barrier()
         account: Any = (await writes.find_stored(deps, target)).obj
-        view = deps.store.view()
-        status = service_accounts.issue(
-            deps.authority, account, token_request.spec, view, deps.clock.now(), deps.names.uid()
+        spec, now = token_request.spec, deps.clock.now()
+        status = service_accounts.issue(deps.authority, account, spec, deps.store.view(), now, deps.names.uid())
+        granted = msgspec.structs.replace(
+            spec,
+            audiences=spec.audiences or (bearer_tokens.ISSUER,),
+            expiration_seconds=spec.expiration_seconds or service_accounts.LIFETIME_SECONDS,
         )
-        return Response(201, codec.encode(msgspec.structs.replace(token_request, status=status)))
+        named = with_metadata(
+            token_request,
+            name=target.name,
+            namespace=target.namespace,
+            uid=account.metadata.uid,
+            creation_timestamp=to_seconds(now),
+        )
+        return Response(201, codec.encode(msgspec.structs.replace(named, spec=granted, status=status)))
 
     async def review(self, target: ResourceTarget, request: Request) -> Response:
         token_review: TokenReview = codec.from_builtins(target.kind.kind, await bodies.read_object(request))

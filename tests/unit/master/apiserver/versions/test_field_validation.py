@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.versions.crontabs import CRONTABS, SPEC, crontab, define, definition, version
+from tests.unit.master.apiserver.versions.crontabs import CRONTABS, GROUP, SPEC, crontab, define, definition, version
 
 conformance, param = pytest.mark.conformance, pytest.param
 STRICT = f"{CRONTABS}?fieldValidation=Strict"
@@ -46,8 +46,10 @@ async def test_what_the_schema_allows_comes_in(api: Api, schema: Any, spec: Any)
 @pytest.mark.conformance("Server side field validation, unknown fields CR fails validation")
 async def test_a_field_that_the_schema_lacks_is_refused(api: Api) -> None:
     await define(api, definition(version()))
-    for status, message in await _answers(api, crontab(unknown="x")):
-        assert status in (400, 500) and "spec.unknown" in message
+    (_, created), (_, applied) = answers = await _answers(api, crontab(unknown="x"))
+    assert [status for status, _ in answers] == [400, 400]
+    assert created.endswith('strict decoding error: unknown field "spec.unknown"')
+    assert applied.endswith(": .spec.unknown: field not declared in schema")
 
 
 @pytest.mark.conformance("Server side field validation, unknown metadata")
@@ -57,15 +59,22 @@ async def test_unknown_metadata_are_refused_also_in_an_object_within(api: Api) -
     inner = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "x", "unknownInner": "x"}}
     body = crontab(template=inner)
     body["metadata"]["unknownOuter"] = "x"
-    status, message = (await _answers(api, body))[0]
-    assert status == 400
+    (status, message), (_, applied) = await _answers(api, body)
+    assert status == 400 and ".metadata.unknownOuter: field not declared in schema" in applied
     assert 'unknown field "metadata.unknownOuter"' in message
     assert 'unknown field "spec.template.metadata.unknownInner"' in message
 
 
-@pytest.mark.conformance("Server side field validation, CR duplicates")
 async def test_a_repeated_field_is_refused_although_unknown_ones_are_kept(api: Api) -> None:
     await define(api, definition(version(schema=ANYTHING)))
     body = json.dumps(crontab(any=1)).replace('"any": 1', '"any": 1, "any": 2').encode()
     refused = await api.call("POST", STRICT, body)
     assert refused.status == 400 and 'duplicate field "spec.any"' in refused.value["message"]
+
+
+@pytest.mark.conformance("Server side field validation, CR duplicates")
+async def test_a_repeated_key_of_applied_yaml_is_refused_with_its_line(api: Api) -> None:
+    await define(api, definition(version(schema=ANYTHING)))
+    body = f"apiVersion: {GROUP}/v1\nkind: CronTab\nmetadata:\n  name: c\nspec:\n  any: 1\n  any: 2\n".encode()
+    refused = await api.call("PATCH", f"{CRONTABS}/c?fieldValidation=Strict&fieldManager=me", body, **APPLY)
+    assert refused.status == 400 and refused.value["message"].endswith('line 7: key "any" already set in map')

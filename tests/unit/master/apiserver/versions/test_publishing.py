@@ -118,3 +118,7 @@ async def test_kubectl_is_held_to_the_schema_and_explains_it(api: Api, tmp_path:
         await kubectl("apply", "-f", "-", stdin=json.dumps(crontab(cronSpec="* * * * *")))
         assert "replicas" in (await kubectl("explain", "crontabs.spec")).stdout
         assert "<integer>" in (await kubectl("explain", "crontabs.spec.replicas")).stdout
+        whole, metadata = [(await kubectl("explain", each)).stdout for each in ("crontabs", "crontabs.metadata")]
+    assert "apiVersion <string> APIVersion defines" in " ".join(whole.split())
+    assert "DESCRIPTION: Standard object's metadata" in " ".join(metadata.split())
+    assert "creationTimestamp <string> CreationTimestamp is a timestamp" in " ".join(metadata.split())

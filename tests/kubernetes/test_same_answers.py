@@ -1,0 +1,52 @@
+"""Test answers that Kubernetes' conformance tests and its clients read, beside those of the real server."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api.kinds import by_name
+from tests.kubernetes.yardstick import Yardstick, collection_path
+from tests.unit.master.apiserver.samples import CONFIG_MAPS
+from tests.unit.master.apiserver.test_every_kind import example
+
+ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
+TWICE = b"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: twice\ndata:\n  a: x\n  b: x\n  a: z\n  b: z\n"
+
+
+@pytest.mark.parametrize("validation", ["Strict", "Warn", "Ignore"])
+async def test_a_key_that_applied_yaml_has_twice_is_told_by_its_line(both: Yardstick, validation: str) -> None:
+    path = f"{CONFIG_MAPS}/twice?fieldManager=me&dryRun=All&fieldValidation={validation}"
+    theirs, ours = (
+        (each.status, each.warnings, each.value.get("message"), each.value.get("data"))
+        for each in await both.ask("PATCH", path, TWICE, "application/apply-patch+yaml")
+    )
+    assert ours == theirs
+
+
+@pytest.mark.conformance("ServiceAccount, create and review token")
+async def test_a_token_request_is_answered_with_its_account_and_what_was_granted(both: Yardstick) -> None:
+    await both.ask("POST", ACCOUNTS, {"metadata": {"name": "asks"}})
+    theirs, ours = (
+        (
+            [each.value["metadata"][key] for key in ("name", "namespace")],
+            each.value["metadata"].keys() - {"managedFields"},
+            each.value["spec"]["expirationSeconds"],
+            len(each.value["spec"]["audiences"]),
+        )
+        for each in await both.ask("POST", f"{ACCOUNTS}/asks/token", {"spec": {}})
+    )
+    assert ours == theirs
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        *("CSIDriver", "CSINode", "CSIStorageCapacity", "DeviceClass", "FlowSchema", "PriorityLevelConfiguration"),
+        *("ResourceClaim", "ResourceClaimTemplate", "ResourceSlice", "RuntimeClass", "VolumeAttachment", "IPAddress"),
+    ],
+)
+async def test_a_delete_is_answered_with_the_object_or_a_status(both: Yardstick, kind: str) -> None:
+    name, path = "192.0.2.77" if kind == "IPAddress" else "answered", collection_path(by_name(kind))
+    assert [each.status for each in await both.ask("POST", path, example(kind, name))] == [201, 201]
+    theirs, ours = await both.ask("DELETE", f"{path}/{name}")
+    assert ours.value["kind"] == theirs.value["kind"]
