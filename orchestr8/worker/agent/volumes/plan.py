@@ -215,6 +215,8 @@ def _claimed(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Colle
 
 def _of_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
     spec = volume.spec
+    if spec.volume_mode == "Block":
+        raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has volumeMode Block, and volumes are folders')
     if spec.nfs is not None:
         share = _share(spec.nfs, spec.mount_options)
         return NfsMount(
