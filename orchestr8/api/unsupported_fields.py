@@ -79,7 +79,6 @@ _SELINUX = "SELinux labels are not set"
 
 _POD = (
     UnsupportedField("os.name", "refuse", "only Linux nodes exist", _other_than("linux")),
-    UnsupportedField("resourceClaims", "refuse", "devices cannot be claimed yet"),
     UnsupportedField("securityContext.windowsOptions", "refuse", "only Linux nodes exist"),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
     UnsupportedField(
@@ -111,7 +110,6 @@ _CONTAINER = (
     UnsupportedField("securityContext.windowsOptions", "refuse", "only Linux nodes exist"),
     UnsupportedField("volumeDevices", "refuse", "block devices are not passed to containers yet"),
     UnsupportedField("volumeMounts[].bindMountOptions", "warn", "mounts have their default options"),
-    UnsupportedField("resources.claims", "refuse", "devices cannot be claimed yet"),
     UnsupportedField("env[].valueFrom.fileKeyRef", "refuse", "values cannot come from files of a volume yet"),
     UnsupportedField("restartPolicyRules", "warn", "the pod's restartPolicy decides"),
 )

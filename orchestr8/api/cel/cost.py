@@ -22,6 +22,11 @@ def start() -> None:
     _left.set([LIMIT])
 
 
+def spent() -> int:
+    """Return what the last evaluation in this thread has cost."""
+    return LIMIT - _left.get()[0]
+
+
 def charge(units: int) -> None:
     left = _left.get()
     left[0] -= units

@@ -130,6 +130,7 @@ class NodeStatus(ApiStruct, frozen=True, kw_only=True):
     config: Annotated[dict[str, Any] | None, about("Not used any more.")] = None
     daemon_endpoints: Annotated[NodeDaemonEndpoints | None, about("Ports of daemons on the node.")] = None
     declared_features: Annotated[tuple[str, ...], about("Features the node says it has.")] = ()
+    devices: Annotated[dict[str, tuple[str, ...]], about("The node's own devices, by their extended resource.")] = {}
     features: Annotated[NodeFeatures | None, about("What the runtime can do.")] = None
     images: Annotated[tuple[ContainerImage, ...], about("Images on the node.")] = ()
     node_info: Annotated[NodeSystemInfo | None, about("Versions and identities.")] = None

@@ -42,6 +42,7 @@ from orchestr8.api.pods.container import (
     VolumeDevice,
     VolumeMount,
 )
+from orchestr8.api.pods.device_claims import PodResourceClaim
 from orchestr8.api.pods.placement import (
     Affinity,
     NodeAffinity,
@@ -295,7 +296,7 @@ class PodSpec(ApiStruct, frozen=True, kw_only=True):
     priority_class_name: Annotated[str | None, about("Name of a class of importance.")] = None
     readiness_gates: Annotated[tuple[PodReadinessGate, ...], about("Further conditions for the pod to be ready.")] = ()
     resource_claims: Annotated[
-        tuple[dict[str, Any], ...], about("Device claims of the pod.", merge_key="name", strategy="merge,retainKeys")
+        tuple[PodResourceClaim, ...], about("Device claims of the pod.", merge_key="name", strategy="merge,retainKeys")
     ] = ()
     resources: Annotated[ResourceRequirements | None, about("Requests and limits of the pod as a whole.")] = None
     restart_policy: Annotated[

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 from orchestr8.api.fields import ApiStruct, Int32, Int64, Quantity, Time, about, always, empty
 from orchestr8.api.pods.container import ResourceRequirements
+from orchestr8.api.pods.device_claims import PodResourceClaimStatus
 from orchestr8.api.status import FINISHED_PHASES
 
 
@@ -123,7 +124,8 @@ class PodStatus(ApiStruct, frozen=True, kw_only=True):
     reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
     resize: Annotated[str | None, about("State of a change of resources.")] = None
     resource_claim_statuses: Annotated[
-        tuple[dict[str, Any], ...], about("State of device claims.", merge_key="name", strategy="merge,retainKeys")
+        tuple[PodResourceClaimStatus, ...],
+        about("The claims made from templates.", merge_key="name", strategy="merge,retainKeys"),
     ] = ()
     resources: Annotated[ResourceRequirements | None, about("Requests and limits, such as cpu and memory.")] = None
     start_time: Annotated[Time | None, about("When the node accepted the pod.")] = None

@@ -22,6 +22,8 @@ from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.api.devices.node_devices import runs_claims
+from orchestr8.api.devices.pod_claims import claim_names
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Volume
 from orchestr8.api.pods.volume_claims import claims_of
@@ -46,6 +48,7 @@ _TOLD_FIRST = (
     "ConfigMap",
     "PersistentVolume",
     "PersistentVolumeClaim",
+    "ResourceClaim",
     "Service",
     "EndpointSlice",
     "PeerSet",
@@ -136,7 +139,7 @@ class NodeAssignments:
         new: frozenset[Key] = frozenset()
         if key.kind == "ClusterSettings":
             self._pods[key] = new = registry_secrets(settings.cluster_settings(view))
-        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and pod.spec.node_name == self.node:
+        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_to_run(view, pod):
             self._pods[key] = new = needed_objects(view, pod)
         for reference in new - old:
             self.refers_to[reference] = self.refers_to.get(reference, 0) + 1
@@ -145,6 +148,16 @@ class NodeAssignments:
             if not self.refers_to[reference]:
                 del self.refers_to[reference]
         return new ^ old
+
+    def _is_to_run(self, view: View, pod: Pod) -> bool:
+        """Return whether the pod is this node's. An older worker, which would start it without its devices, hears of
+        a new pod with claims only when that is deleted."""
+        if pod.spec.node_name != self.node:
+            return False
+        if not pod.spec.resource_claims or pod.status.start_time or pod.metadata.deletion_timestamp:
+            return True
+        node = view.get(Node, "", self.node)
+        return node is not None and runs_claims(node)
 
     def _visible(self, view: View, key: Key) -> bytes | None:
         if key.kind in ("NetworkPolicy", "PeerSet"):
@@ -204,6 +217,8 @@ def referenced_objects(pod: Pod) -> frozenset[Key]:
     for volume in pod.spec.volumes:
         named |= _of_volume(volume)
     named |= {("PersistentVolumeClaim", use.claim) for use in claims_of(pod)}
+    if pod.spec.resource_claims:
+        named |= {("ResourceClaim", name) for name in claim_names(pod).values()}
     return frozenset(Key(kind, namespace, name) for kind, name in named if name)
 
 

@@ -145,13 +145,18 @@ def _decoded(data: bytes) -> PodStatus:
 
 
 def _merged(old: PodStatus, new: PodStatus) -> PodStatus:
-    """Return the node's status with the conditions that others own, and with what the node leaves out because it
-    never changes."""
+    """Return the node's status with the conditions and claims that others own, and with what the node leaves out
+    because it never changes."""
     others_conditions = {c.type: c for c in old.conditions if c.type not in _NODES_CONDITIONS}
     # A pod that was made with its node was never scheduled; one that its node evicts says so itself.
     node_conditions = {"PodScheduled", "DisruptionTarget", *_NODES_CONDITIONS} - others_conditions.keys()
     conditions = (*others_conditions.values(), *(c for c in new.conditions if c.type in node_conditions))
-    return msgspec.structs.replace(new, conditions=conditions, qos_class=new.qos_class or old.qos_class)
+    return msgspec.structs.replace(
+        new,
+        conditions=conditions,
+        qos_class=new.qos_class or old.qos_class,
+        resource_claim_statuses=old.resource_claim_statuses,
+    )
 
 
 class EventsParams(msgspec.Struct, frozen=True):

@@ -21,6 +21,8 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.affinity.index import AffinityIndex, EffectiveConstraints
+from orchestr8.master.scheduler.devices.index import DEVICE_KINDS, DeviceIndex
+from orchestr8.master.scheduler.devices.pod_devices import PodDevices
 from orchestr8.master.scheduler.filters import STATIC_FILTERS
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import (
@@ -102,6 +104,9 @@ class SchedulerCache:
         self._in_order: list[NodeInfo] | None = None
         self._answers: dict[NodeRequirements, StaticScores] = {}
         self._volumes = VolumeIndex()
+        self._devices = DeviceIndex()
+        self._device_nodes: dict[str, Node] = {}  # those with devices of their own
+        self._device_pods: dict[tuple[str, str], Pod] = {}  # those with ResourceClaims and without a node
         self._reread: dict[tuple[str, str], None] = {}
 
     @classmethod
@@ -138,6 +143,8 @@ class SchedulerCache:
             return self.put_node(after)
         if key.kind in STORAGE_KINDS:
             return self._put_storage(key, after)
+        if key.kind in DEVICE_KINDS:
+            return self._put_devices(key, after)
         if key.kind == "Namespace":
             return self._put_namespace(key.name, after)
         if key.kind == "Pod":
@@ -145,7 +152,7 @@ class SchedulerCache:
         return self.remove_node(key.name) if key.kind == "Node" else ClusterEvent.NONE
 
     def put(self, obj: Object) -> None:
-        """Add a Pod, a Node, a Namespace or an object of volumes; other kinds do not matter here."""
+        """Add a Pod, a Node, a Namespace or an object of volumes or devices; other kinds do not matter here."""
         if isinstance(obj, Pod):
             self.put_pod(obj)
         elif isinstance(obj, Node):
@@ -154,6 +161,8 @@ class SchedulerCache:
             self._put_namespace(obj.metadata.name, obj)
         elif obj.kind in STORAGE_KINDS:
             self._put_storage(Key(obj.kind, obj.metadata.namespace, obj.metadata.name), obj)
+        elif obj.kind in DEVICE_KINDS:
+            self._put_devices(Key(obj.kind, obj.metadata.namespace, obj.metadata.name), obj)
 
     def take_changed_pods(self) -> list[PodInfo]:
         """Return the pods whose requirements changed with another object since this was last called."""
@@ -164,7 +173,11 @@ class SchedulerCache:
         key = (pod.metadata.namespace or "", pod.metadata.name or "")
         before = self.pods.get(key)
         rivals = self._volumes.put_pod(pod)
-        new = self._families.read(pod, before if same_family else None, self._volumes.requirements(pod))
+        if pod.spec.resource_claims and not pod.spec.node_name:
+            self._device_pods[key] = pod
+        elif self._device_pods:
+            self._device_pods.pop(key, None)
+        new = self._read(pod, before if same_family else None)
         events = self._release(before, unless_by=new)
         self._keep(new)
         if new.occupies_node:
@@ -176,12 +189,18 @@ class SchedulerCache:
         before = self.pods.pop((namespace, name), None)
         events = self._release(before) | self._follow_neighbour(before, None)
         self.nominated_pods.pop((namespace, name), None)
+        self._device_pods.pop((namespace, name), None)
         self._read_again(self._volumes.remove_pod(namespace, name))
         return events
 
     def put_node(self, node: Node) -> ClusterEvent:
         hostname = node.metadata.labels.get(HOSTNAME_LABEL, node.metadata.name)
-        new = node_info(node, self._volumes.promised_bytes(node.metadata.name, hostname))
+        promised_bytes = self._volumes.promised_bytes(node.metadata.name, hostname)
+        new = node_info(node, promised_bytes, self._devices.claimed_counts(node))
+        if node.status.devices:
+            self._device_nodes[new.name] = node
+        else:
+            self._device_nodes.pop(new.name, None)
         old = self._nodes.get(new.name)
         if old is not None and _same(old, new):
             return ClusterEvent.NONE
@@ -191,6 +210,7 @@ class SchedulerCache:
 
     def remove_node(self, name: str) -> ClusterEvent:
         self._nodes.pop(name, None)
+        self._device_nodes.pop(name, None)
         self._in_order = None
         for answers in self._answers.values():
             answers.discard(name)
@@ -251,10 +271,21 @@ class SchedulerCache:
         self._read_again(pods)
         return events
 
+    def _put_devices(self, key: Key, obj: Object | None) -> ClusterEvent:
+        events = ClusterEvent.NONE
+        for name in self._devices.apply(key, obj) & self._device_nodes.keys():
+            events |= self.put_node(self._device_nodes[name])
+        self._read_again(self._device_pods.values())
+        return events
+
+    def _read(self, pod: Pod, before: PodInfo | None) -> PodInfo:
+        devices = PodDevices(self._devices, pod) if pod.spec.resource_claims and not pod.spec.node_name else None
+        return self._families.read(pod, before, self._volumes.requirements(pod), devices)
+
     def _read_again(self, pods: Iterable[Pod]) -> None:
         for pod in pods:
             key = (pod.metadata.namespace, pod.metadata.name)
-            before, new = self.pods.get(key), self._families.read(pod, None, self._volumes.requirements(pod))
+            before, new = self.pods.get(key), self._read(pod, None)
             if before is None or before.family is new.family:
                 continue
             self._release(before, unless_by=new)
@@ -283,14 +314,16 @@ class SchedulerCache:
 
 
 def in_dependency_order(view: View) -> list[StoredObject]:
-    """Return what the cache is built from: volumes before the nodes that hold them and the pods that use them."""
-    return [stored for kind in (*STORAGE_KINDS, "Namespace", "Node", "Pod") for stored in view.stored_list(kind)]
+    """Return what the cache is built from: volumes and devices before their nodes and the pods that use them."""
+    kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "Namespace", "Node", "Pod")
+    return [stored for kind in kinds for stored in view.stored_list(kind)]
 
 
 def _asks_the_same(before: Pod, after: Pod) -> bool:
     return (
         before.spec == after.spec
         and before.metadata.owner_references == after.metadata.owner_references
+        and before.status.resource_claim_statuses == after.status.resource_claim_statuses
         and (before.status is after.status or allocated_beyond_spec(before) == allocated_beyond_spec(after))
     )
 
@@ -313,6 +346,10 @@ def _may_help(old: NodeInfo, new: NodeInfo) -> ClusterEvent:
         events |= ClusterEvent.NODE_TAINTS
     amounts = ("cpu_millis", "memory_bytes", "storage_bytes", "pods", "free_volume_bytes")
     grew = any(getattr(new, field) > getattr(old, field) for field in amounts)
-    if grew or any(amount > old.extended.get(name, 0) for name, amount in new.extended.items()):
+    if (
+        grew
+        or new.runs_claims > old.runs_claims
+        or any(amount > old.extended.get(name, 0) for name, amount in new.extended.items())
+    ):
         events |= ClusterEvent.NODE_CAPACITY
     return events

@@ -27,6 +27,7 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
+from orchestr8.master.batches import TransactionStep
 from orchestr8.master.controllers.disruption import EvictionAllowance
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator, PlacedPods
@@ -49,12 +50,14 @@ _Cell = str | tuple[str | None, ...]
 class Placement(msgspec.Struct, frozen=True):
     """Assigns a pod to a node.
 
-    ``score``: the node's own, in the units of scores.py, without zones and other domains.
+    ``score``: the node's own, in the units of scores.py, without zones and other domains. ``devices``: the writes for
+    its ResourceClaims.
     """
 
     pod: PodInfo
     node_name: str
     score: int
+    devices: TransactionStep | None = None
 
 
 class SchedulingPlan(msgspec.Struct, frozen=True):
@@ -78,8 +81,8 @@ def schedule(
 ) -> SchedulingPlan:
     """Place the pods that can be placed.
 
-    ``pending``: in any order, without pods that have scheduling gates. ``protection``: returns what disruption budgets
-    allow; called only when a pod may preempt others.
+    ``pending``: in any order, without pods that have scheduling gates; only the last in scheduling order may have
+    ResourceClaims. ``protection``: returns what disruption budgets allow; called only when a pod may preempt others.
     """
     state = _Round(cluster, cursor)
     preemption = Preemption(cluster, state.nodes, state.usage, protection, state.evaluator)
@@ -107,7 +110,9 @@ def schedule(
             best = search.best()
             if best is not None:
                 score, index = best
-                bindings.append(Placement(pod, state.nodes[index].name, score))
+                node = state.nodes[index]
+                devices = None if family.devices is None else family.devices.step(family, node, state.usage[index])
+                bindings.append(Placement(pod, node.name, score, devices))
                 state.place(pod, index)
                 continue
             del searches[kind]

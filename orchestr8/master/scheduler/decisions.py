@@ -45,6 +45,7 @@ class SchedulingDecision(msgspec.Struct, frozen=True):
 
     With a ``node_name`` the pod is bound to it. Without one it waits, for ``reason`` (Unschedulable, SchedulingGated)
     with ``message``. ``nominated_node``: the node that makes room for it by the deletion of ``victims``.
+    ``devices``: the writes for its ResourceClaims, which hold only while nothing that they were decided on has changed.
     """
 
     pod: PodInfo
@@ -54,6 +55,7 @@ class SchedulingDecision(msgspec.Struct, frozen=True):
     message: str = ""
     nominated_node: str = ""
     victims: tuple[PodInfo, ...] = ()
+    devices: TransactionStep | None = None
 
 
 def transaction_step(
@@ -103,8 +105,7 @@ def transaction_step(
     )
     puts.append(Put(key, codec.encode(_with_condition(pod, condition, now))))
     steps = [TransactionStep(tuple(compares), tuple(puts))]
-    if event_step is not None:
-        steps.append(event_step)
+    steps += (each for each in (decision.devices, event_step) if each is not None)
     for victim in decision.victims:
         steps += _preempted(view, victim, decision, now, names)
     return TransactionStep(

@@ -24,6 +24,7 @@ from orchestr8.api.well_known import (
     PID_PRESSURE_TAINT,
     UNSCHEDULABLE_TAINT,
 )
+from orchestr8.master.scheduler.devices.pod_devices import DeviceClaimsFilter
 from orchestr8.master.scheduler.framework import (
     ClusterEvent,
     DynamicFilter,
@@ -267,7 +268,12 @@ STATIC_FILTERS: tuple[StaticFilter, ...] = (
     VolumeClaimsFilter(),
     VolumeNodeAffinityFilter(),
 )
-DYNAMIC_FILTERS: tuple[DynamicFilter, ...] = (NodeResourcesFilter(), HostPortsFilter(), VolumeCapacityFilter())
+DYNAMIC_FILTERS: tuple[DynamicFilter, ...] = (
+    NodeResourcesFilter(),
+    HostPortsFilter(),
+    VolumeCapacityFilter(),
+    DeviceClaimsFilter(),
+)
 
 
 def format_cores(millis: int) -> str:

@@ -8,11 +8,14 @@ a value: adding a pod makes a new one.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Protocol
 from weakref import WeakValueDictionary
 
 import msgspec
 
 from orchestr8.api.cluster.node import Node, Taint
+from orchestr8.api.devices.node_devices import runs_claims
 from orchestr8.api.pods.host_ports import HostPort
 from orchestr8.api.pods.pod import (
     NodeSelectorTerm,
@@ -24,6 +27,7 @@ from orchestr8.api.pods.pod import (
 from orchestr8.api.status import condition_status
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm
 from orchestr8.api.well_known import HOSTNAME_LABEL, ZONE_LABEL
+from orchestr8.master.batches import TransactionStep
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints, pod_constraints
 from orchestr8.master.scheduler.pod_requests import PodRequests, pod_requests, resource_amount
 
@@ -96,15 +100,33 @@ class NodeRequirements:
         self.volumes = volumes
 
 
+class DeviceRefusal(msgspec.Struct, frozen=True):
+    """Says why a pod's ResourceClaims do not allow a node, in the words of a ``FilterResult``."""
+
+    detail: str
+    summary: str
+    remedy: str = ""
+
+
+class DeviceClaims(Protocol):
+    """Answers for the ResourceClaims of one waiting pod (devices/)."""
+
+    def refusal(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> DeviceRefusal | None: ...
+    def step(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> TransactionStep: ...
+
+
 class PodFamily:
     """Groups pods that the scheduler cannot tell apart: the same owner, requirements and requests.
 
-    Compared by identity, as ``NodeRequirements``.
+    Compared by identity, as ``NodeRequirements``. A waiting pod with ``devices`` is a family of its own.
     """
 
-    __slots__ = ("__weakref__", "owner", "requests", "requirements")
+    __slots__ = ("__weakref__", "devices", "owner", "requests", "requirements")
 
-    def __init__(self, owner: str, requirements: NodeRequirements, requests: PodRequests) -> None:
+    def __init__(
+        self, owner: str, requirements: NodeRequirements, requests: PodRequests, devices: DeviceClaims | None = None
+    ) -> None:
+        self.devices = devices
         self.owner = owner
         self.requirements = requirements
         self.requests = requests
@@ -154,12 +176,16 @@ class PodFamilies:
         self._families: WeakValueDictionary[object, PodFamily] = WeakValueDictionary()
 
     def read(
-        self, pod: Pod, before: PodInfo | None = None, volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS
+        self,
+        pod: Pod,
+        before: PodInfo | None = None,
+        volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS,
+        devices: DeviceClaims | None = None,
     ) -> PodInfo:
         """Return the pod's ``PodInfo``.
 
-        ``before``: that of the same pod under an equal spec and owner, whose family is taken over unread. ``volumes``:
-        what its claims require.
+        ``before``: that of the same pod under an equal spec and owner, whose family is taken over unread. ``volumes``
+        and ``devices``: what its claims require.
         """
         meta, spec, node_name = pod.metadata, pod.spec, pod.spec.node_name or ""
         created = meta.creation_timestamp
@@ -174,7 +200,7 @@ class PodFamilies:
             namespace=meta.namespace or "",
             name=meta.name or "",
             uid=meta.uid or "",
-            family=before.family if before is not None else self._family(pod, volumes),
+            family=before.family if before is not None else self._family(pod, volumes, devices),
             priority=spec.priority or 0,
             created_seconds=int(created.timestamp()) if created is not None else 0,
             node_name=node_name,
@@ -188,13 +214,15 @@ class PodFamilies:
             constraints=constraints,
         )
 
-    def _family(self, pod: Pod, volumes: VolumeRequirements) -> PodFamily:
+    def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
         requests = pod_requests(pod)
         if volumes.unbound_claims:
             fresh_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
             requests = msgspec.structs.replace(requests, volume_bytes=fresh_bytes)
         owner = next((o.uid for o in pod.metadata.owner_references if o.controller), "")
         requirements = self._needs_of(pod, volumes)
+        if devices is not None:
+            return PodFamily(owner, requirements, requests, devices)
         key = (owner, id(requirements), requests)
         family = self._families.get(key)
         if family is None:
@@ -250,6 +278,7 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
     hostname: str = ""
     disk_bytes: int = 0
     free_volume_bytes: int = 0
+    runs_claims: bool = False
 
 
 class NodeAllocation(msgspec.Struct, frozen=True):
@@ -306,12 +335,13 @@ class NodeAllocation(msgspec.Struct, frozen=True):
 NOTHING_ALLOCATED = NodeAllocation()
 
 
-def node_info(node: Node, promised_bytes: int = 0) -> NodeInfo:
+def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | None = None) -> NodeInfo:
     """Return the node's ``NodeInfo``; what the node does not report, it does not have.
 
-    ``promised_bytes``: what of its disk is promised to volumes.
+    ``promised_bytes``: what of its disk is promised to volumes. ``claimed``: how many units of its extended
+    resources belong to ResourceClaims.
     """
-    allocatable = node.status.allocatable or node.status.capacity
+    allocatable, claimed = node.status.allocatable or node.status.capacity, claimed or {}
     ready = condition_status(node, "Ready")
     unschedulable = bool(node.spec.unschedulable) or node.metadata.deletion_timestamp is not None
     labels, storage_bytes = (
@@ -331,7 +361,9 @@ def node_info(node: Node, promised_bytes: int = 0) -> NodeInfo:
         storage_bytes=storage_bytes,
         pods=resource_amount("pods", allocatable.get("pods", "0")),
         extended={
-            name: resource_amount(name, text) for name, text in allocatable.items() if name not in _PLAIN_RESOURCES
+            name: resource_amount(name, text) - claimed.get(name, 0)
+            for name, text in allocatable.items()
+            if name not in _PLAIN_RESOURCES
         },
         images=images,
         zone=labels.get(ZONE_LABEL, ""),
@@ -339,4 +371,5 @@ def node_info(node: Node, promised_bytes: int = 0) -> NodeInfo:
         hostname=labels.get(HOSTNAME_LABEL, node.metadata.name or ""),
         disk_bytes=disk_bytes,
         free_volume_bytes=disk_bytes - promised_bytes,
+        runs_claims=runs_claims(node),
     )

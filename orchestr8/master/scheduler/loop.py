@@ -205,7 +205,12 @@ class _Scheduler:
         nodes = {binding.node_name: view.stored("Node", "", binding.node_name) for binding in plan.placements}
         revisions = {name: stored.revision for name, stored in nodes.items() if stored is not None}
         return [
-            SchedulingDecision(binding.pod, node_name=binding.node_name, node_revision=revisions[binding.node_name])
+            SchedulingDecision(
+                binding.pod,
+                node_name=binding.node_name,
+                node_revision=revisions[binding.node_name],
+                devices=binding.devices,
+            )
             for binding in plan.placements
         ]
 

@@ -4,7 +4,8 @@ A pod is either ready to be tried, or unschedulable until one of the events that
 ``retry_after`` moves the pods that an event may help; ``retry_all`` is the slow full pass that makes up for any mistake
 in that reasoning.
 
-Pods of one family are one unit of work, so ``pop`` bounds both pods and families.
+Pods of one family are one unit of work, so ``pop`` bounds both pods and families. A pod with ResourceClaims is the last
+of its round: the next pod must see which devices it took.
 """
 
 from __future__ import annotations
@@ -76,6 +77,8 @@ class SchedulingQueue:
             heappop(self._heap)
             del self._ready[key]
             taken.append(pod)
+            if pod.family.devices is not None:
+                break
         return taken
 
 

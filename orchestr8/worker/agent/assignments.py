@@ -17,6 +17,7 @@ from orchestr8.api.access.trust_bundles import ClusterTrustBundle
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import DEFAULTS, NAME, ClusterSettings
 from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.devices.claims import ResourceClaim
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.mirror_pods import mirrored_uid
@@ -46,6 +47,7 @@ KINDS = frozenset(
         "Secret",
         "PersistentVolume",
         "PersistentVolumeClaim",
+        "ResourceClaim",
         "Node",
         "Service",
         "EndpointSlice",
@@ -204,6 +206,13 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     def claim(self, namespace: str, name: str) -> PersistentVolumeClaim | None:
         claim = self.objects.get(("PersistentVolumeClaim", namespace, name))
         return claim if isinstance(claim, PersistentVolumeClaim) else None
+
+    def resource_claim(self, namespace: str, name: str) -> ResourceClaim | None:
+        claim = self.objects.get(("ResourceClaim", namespace, name))
+        return claim if isinstance(claim, ResourceClaim) else None
+
+    def resource_claims(self) -> list[ResourceClaim]:
+        return [obj for obj in self.objects.values() if isinstance(obj, ResourceClaim)]
 
     def volume(self, name: str) -> PersistentVolume | None:
         volume = self.objects.get(("PersistentVolume", "", name))

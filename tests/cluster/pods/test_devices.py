@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.api import NODES, until
+from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.pods.told import has_ended, output
 from tests.cluster.space import Object, Space
+from tests.unit.master.scheduler.devices import exactly, manifest
 
 SETTINGS = '[worker.devices]\n"example.com/fuse" = ["/dev/fuse=2"]\n'
 GADGETS = {
@@ -94,3 +95,31 @@ def test_the_scheduler_counts_devices_and_a_pod_waits_for_one(cluster: Cluster, 
     here.pod_when("waits", "is told why", told_why)
     here.delete("Pod", "has-both", gracePeriodSeconds=0)
     here.pod_when("waits", "has ended", has_ended)
+
+
+def test_a_claim_brings_the_device_that_it_selects_into_the_container_that_names_it(
+    cluster: Cluster, here: Space
+) -> None:
+    offered(cluster, gadget="2")
+    first = exactly("r", "gadget.example.com", 'device.attributes["devices.orchestr8.io"].id == "one"')
+    here.create(manifest("ResourceClaimTemplate", "first", {"spec": {"devices": {"requests": [first]}}}))
+
+    def claiming(name: str, *containers: dict[str, Any]) -> Object:
+        uses = [{"name": "gadget", "resourceClaimTemplateName": "first"}]
+        return pod(name, *containers, resourceClaims=uses, restartPolicy="Never")
+
+    names_it = {"claims": [{"name": "gadget"}]}
+    holds = container("test -c /dev/gadget && sleep 600", resources=names_it)
+    here.create(claiming("holds", holds, {**container("test ! -e /dev/gadget && sleep 600"), "name": "without"}))
+    (made,) = here.pod_when("holds", "runs", is_live)["status"]["resourceClaimStatuses"]
+    (result,) = here.get("ResourceClaim", made["resourceClaimName"])["status"]["allocation"]["devices"]["results"]
+    assert (result["driver"], result["pool"]) == ("devices.orchestr8.io", cluster.workers[1].name)
+    here.create(claiming("next", container("ls -l /dev/gadget; echo gadget $GADGET", resources=names_it)))
+    here.pod_when("next", "is told why", lambda pod: "cannot allocate all claims" in str(pod["status"]))
+    here.create(pod("counts", asks("echo gadget $GADGET", gadget=1), restartPolicy="Never"))
+    assert output(cluster, here, "counts").splitlines() == ["gadget two"]
+    assert is_live(here.get("Pod", "holds"))
+    here.delete("Pod", "holds", gracePeriodSeconds=1)
+    text = output(cluster, here, "next")
+    assert "1,   3" in text and text.splitlines()[-1] == "gadget one"
+    until("the claims of both are gone", lambda: here.objects("ResourceClaim"), holds=lambda claims: not claims)

@@ -25,6 +25,7 @@ from orchestr8.api.cluster.node import (
     Taint,
 )
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.status import transition_time
 from orchestr8.api.storage.volume import VOLUMES_PATH
@@ -128,7 +129,7 @@ class NodeStatusManager:
             self._pressures(),
             self._images,
             nodes=context.assignments().settings().spec.nodes,
-            extended=self._devices.capacity(),
+            devices=self._devices.unit_ids(),
             network=self._network(),
             runtime_version=self._runtime_version,
             runtime_problem="podman does not answer" if silent else "",
@@ -164,7 +165,7 @@ def node_status(
     images: Sequence[Image],
     *,
     nodes: NodeSettings,
-    extended: Mapping[str, int],
+    devices: Mapping[str, tuple[str, ...]],
     network: NodeNetworkReport = NO_NETWORK_REPORT,
     runtime_version: str,
     runtime_problem: str,
@@ -175,10 +176,10 @@ def node_status(
     """Return the status of this node.
 
     ``pressures``: the pressure conditions that it has. ``runtime_problem``: why pods cannot be run at the moment;
-    empty: they can. ``stopping``: the host is shutting down. ``before``: the status reported last. ``extended``:
-    devices that pods may ask for. ``network``: the report of the node's network.
+    empty: they can. ``stopping``: the host is shutting down. ``before``: the status reported last. ``devices``:
+    the units that pods may ask for, by resource. ``network``: the report of the node's network.
     """
-    offered = {resource: str(count) for resource, count in extended.items()}
+    offered = {resource: str(len(unit_ids)) for resource, unit_ids in devices.items()}
     return NodeStatus(
         addresses=(
             *(NodeAddress(type="InternalIP", address=ip) for ip in node_ips),
@@ -190,6 +191,8 @@ def node_status(
             _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
         ),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
+        declared_features=(CLAIMS_FEATURE,),
+        devices=dict(devices),
         overlay=network.overlay,
         node_info=NodeSystemInfo(
             architecture=facts.architecture,

@@ -23,8 +23,8 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision
+from orchestr8.worker.agent.pods.claimed_devices import allocated_device_names, claimed_devices
 from orchestr8.worker.agent.pods.container_spec import container_spec, devices_of
-from orchestr8.worker.agent.pods.devices import LABEL_DEVICES, devices_label
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
@@ -76,21 +76,13 @@ class CreateStep:
                 *await container_steps.message_mount(self._context.host, pod, container, step.attempt),
             ]
             image = await self._node.images.look(container.image or "")
-            own_node = self._context.assignments().node(self._context.settings.node_name)
-            # Other extended resources are only numbers that somebody has written into the node's capacity.
-            devices = device_resources(own_node).union(self._node.devices.capacity())
-            held = self._node.devices.take(
-                pod.metadata.uid,
-                container.name,
-                {name: count for name, count in devices_of(container).items() if name in devices},
-                instead_of=container_order.finished_init_containers(pod, observed),
-            )
+            devices, device_labels = self._take_devices(pod, container, observed)
             settings = self._context.assignments().settings().spec
             spec = container_spec(
                 pod,
                 container,
-                devices=self._node.devices.paths(held),
-                labels={LABEL_IMAGE: container.image or "", **({LABEL_DEVICES: devices_label(held)} if held else {})},
+                devices=devices,
+                labels={LABEL_IMAGE: container.image or "", **device_labels},
                 process_namespace=_target_container_id(container, observed),
                 attempt=step.attempt,
                 image=complete(container.image or ""),
@@ -141,6 +133,29 @@ class CreateStep:
             self._node.images.forget(image or "")
         problem = self._problem(pod, container.name, "CreateContainerError", error.message)
         return lambda now: problem(msgspec.structs.replace(now, images=now.images - {container.name}))
+
+    def _take_devices(
+        self, pod: Pod, container: Container, observed: ObservedPod
+    ) -> tuple[tuple[str, ...], dict[str, str]]:
+        """Return the container's devices for the runtime, and the labels that remember them. Raises ConfigMissing."""
+        manager, assignments, node_name = (
+            self._node.devices,
+            self._context.assignments(),
+            self._context.settings.node_name,
+        )
+        # Other extended resources are only numbers that somebody has written into the node's capacity.
+        resources = device_resources(assignments.node(node_name)).union(manager.capacity())
+        uid, claimed = pod.metadata.uid, claimed_devices(pod, container, assignments, node_name)
+        claimed_paths = manager.take_claimed(uid, container.name, claimed)
+        counts = {name: count for name, count in devices_of(container).items() if name in resources}
+        held = manager.take(
+            uid,
+            container.name,
+            counts,
+            instead_of=container_order.finished_init_containers(pod, observed),
+            allocated=set(allocated_device_names(assignments, node_name)) if counts else (),
+        )
+        return tuple(dict.fromkeys((*manager.paths(held), *claimed_paths))), manager.labels(uid, container.name)
 
     def _problem(self, pod: Pod, name: str, reason: str, message: str) -> ObservedChange:
         self._event(pod, "Warning", "Failed", f"Error: {message}", name)

@@ -3,7 +3,7 @@
 Pods ask for devices as extended resources, which come from three sources: patterns of device files from the settings,
 CDI files (each kind is a resource, each device a unit), and graphics cards that the kernel shows. A *unit* is what one
 container gets of one piece: device files, or the name of a CDI device, which the runtime turns into files, mounts and
-variables.
+variables. The scheduler allocates the same units to ResourceClaims, and all containers that name a claim share them.
 
 A label of each container remembers its devices, so that a restart of the agent forgets nothing; they are free again
 when the pod has ended. Sources: Kubernetes, "Extended Resources"; Container Device Interface specification 0.5 to 1.0.
@@ -11,12 +11,13 @@ when the pod has ended. Sources: Kubernetes, "Extended Resources"; Container Dev
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 import yaml
 
+from orchestr8.api.devices.node_devices import device_name
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.worker.agent.environment import ConfigMissing
@@ -24,6 +25,7 @@ from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.devices import HostDevices
 
 LABEL_DEVICES = "io.orchestr8.container.devices"
+LABEL_CLAIMED_DEVICES = "io.orchestr8.container.claimed-devices"
 _SEPARATOR = "\n"
 
 HeldDevices = Mapping[str, tuple[str, ...]]  # resource -> ids of units
@@ -33,6 +35,14 @@ _GPU_RESOURCES = {"0x1002": "amd.com/gpu", "0x8086": "gpu.intel.com/i915"}  # NV
 _AMD_COMPUTE = "/dev/kfd"
 
 
+class ClaimedDevice(msgspec.Struct, frozen=True):
+    """Names a device of a claim as the node's ResourceSlices do. With ``has_admin_access`` others may have it too."""
+
+    name: str
+    claim_uid: str
+    has_admin_access: bool = False
+
+
 class DeviceManager:
     """Gives devices to containers. ``patterns``: the device files that the settings offer."""
 
@@ -40,6 +50,7 @@ class DeviceManager:
         self._asked = patterns
         self._inventory: Inventory = dict.fromkeys(patterns, ())
         self._held: dict[tuple[str, str], HeldDevices] = {}  # (pod uid, container name) -> what it has
+        self._claimed: dict[tuple[str, str], HeldDevices] = {}  # the same by claims: claim uid -> names of devices
         self._complaints: tuple[str, ...] = ()
 
     async def refresh(self, host: Host) -> None:
@@ -55,18 +66,33 @@ class DeviceManager:
         """Return how many units there are of each resource."""
         return {resource: len(units) for resource, units in self._inventory.items()}
 
-    def adopt(self, pod_uid: str, container: str, label: str) -> None:
-        """Note that a container that was found running has these devices."""
-        if label:
-            self._held[(pod_uid, container)] = _read(label)
+    def unit_ids(self) -> dict[str, tuple[str, ...]]:
+        return {resource: tuple(unit.id for unit in units) for resource, units in self._inventory.items()}
+
+    def labels(self, pod_uid: str, container: str) -> dict[str, str]:
+        """Return the labels by which a container remembers what it has taken."""
+        key = (pod_uid, container)
+        return {name: _label(held[key]) for name, held in self._by_label().items() if key in held}
+
+    def adopt(self, pod_uid: str, container: str, labels: Mapping[str, str]) -> None:
+        """Note which devices a container has that was found running."""
+        for name, held in self._by_label().items():
+            if labels.get(name):
+                held[(pod_uid, container)] = _read(labels[name])
 
     def take(
-        self, pod_uid: str, container: str, counts: Mapping[str, int], *, instead_of: Sequence[str]
+        self,
+        pod_uid: str,
+        container: str,
+        counts: Mapping[str, int],
+        *,
+        instead_of: Sequence[str],
+        allocated: Collection[str] = (),
     ) -> HeldDevices:
         """Return what the container has from now on; the same at each call, as long as it is there.
 
-        ``instead_of``: containers of the pod that have ended for good and whose devices are free for it. Raises
-        ConfigMissing when there are not enough.
+        ``instead_of``: containers of the pod that have ended for good and whose devices are free for it.
+        ``allocated``: names of devices that are kept for claims. Raises ConfigMissing when there are not enough.
         """
         for name in instead_of:
             self._held.pop((pod_uid, name), None)
@@ -78,11 +104,14 @@ class DeviceManager:
             for resource, ids in held.items()
             for identity in ids
         }
+        claimed = {*allocated, *(name for held in self._claimed.values() for names in held.values() for name in names)}
         got: dict[str, tuple[str, ...]] = {}
         for resource, count in counts.items():
             ids_here = [unit.id for unit in self._inventory.get(resource, ())]
             free = [identity for identity in ids_here if (resource, identity) not in taken]
             mine = set(before.get(resource, ()))
+            if claimed:
+                free = [each for each in free if each in mine or device_name(resource, each) not in claimed]
             free.sort(key=lambda identity: identity not in mine)  # units that it had already come first
             if len(free) < count:
                 raise ConfigMissing(f"{count} {resource} are asked for and {len(free)} of {len(ids_here)} are free")
@@ -91,6 +120,30 @@ class DeviceManager:
             self._held[(pod_uid, container)] = got
         return got
 
+    def take_claimed(self, pod_uid: str, container: str, devices: Sequence[ClaimedDevice]) -> tuple[str, ...]:
+        """Give a container the devices of its claims, and return them as ``paths`` does.
+
+        Raises ConfigMissing for one that is gone, or still in use: a pod that was deleted by force loses its claim
+        before its containers have ended.
+        """
+        if not devices:
+            return ()
+        units = {device_name(resource, unit.id): unit for resource, here in self._inventory.items() for unit in here}
+        users = {name: uid for held in self._claimed.values() for uid, names in held.items() for name in names}
+        for held in self._held.values():
+            users |= {device_name(resource, identity): "" for resource, ids in held.items() for identity in ids}
+        got: dict[str, tuple[str, ...]] = {}
+        for device in devices:
+            if device.name not in units:
+                raise ConfigMissing(f"the claimed device {device.name} is not on this node any more")
+            if not device.has_admin_access:
+                if users.get(device.name, device.claim_uid) != device.claim_uid:
+                    raise ConfigMissing(f"the claimed device {device.name} is still in use by another container")
+                got[device.claim_uid] = (*got.get(device.claim_uid, ()), device.name)
+        if got:
+            self._claimed[(pod_uid, container)] = got
+        return tuple(path for device in devices for path in units[device.name].devices)
+
     def paths(self, held: HeldDevices) -> tuple[str, ...]:
         """Return the device files and names of CDI devices that the runtime gets."""
         units = {(resource, unit.id): unit for resource, units_here in self._inventory.items() for unit in units_here}
@@ -98,11 +151,15 @@ class DeviceManager:
         return tuple(dict.fromkeys(path for unit in mine for path in unit.devices))
 
     def release(self, pod_uid: str) -> None:
-        for key in [key for key in self._held if key[0] == pod_uid]:
-            del self._held[key]
+        for held in self._by_label().values():
+            for key in [key for key in held if key[0] == pod_uid]:
+                del held[key]
+
+    def _by_label(self) -> dict[str, dict[tuple[str, str], HeldDevices]]:
+        return {LABEL_DEVICES: self._held, LABEL_CLAIMED_DEVICES: self._claimed}
 
 
-def devices_label(held: HeldDevices) -> str:
+def _label(held: HeldDevices) -> str:
     return _SEPARATOR.join(f"{resource}={identity}" for resource, ids in held.items() for identity in ids)
 
 

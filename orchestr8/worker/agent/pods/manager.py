@@ -21,7 +21,6 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.outbox import PodName
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.addresses import from_label
-from orchestr8.worker.agent.pods.devices import LABEL_DEVICES
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import EVICTED
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -29,7 +28,7 @@ from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.runtime.base import LABEL_POD_IP, RuntimeFailed, RuntimeUnavailable, Sandbox
 
 OLD_PODS_SECONDS = 30.0  # new pods wait at most so long for the end of pods that are no longer assigned
-_FOLLOWED = ("ClusterTrustBundle", "ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume")
+_FOLLOWED = ("ClusterTrustBundle", "ConfigMap", "Secret", "PersistentVolumeClaim", "PersistentVolume", "ResourceClaim")
 LOOK_SECONDS = 5.0  # how often resizes and waiting pods are tried again
 _RETRY_SECONDS = 1.0
 
@@ -88,7 +87,7 @@ class PodManager:
             if ips := from_label(sandbox.labels.get(LABEL_POD_IP, "")):
                 self._node.addresses.adopt(sandbox.pod_uid, ips)
             for state in sandbox.containers:
-                self._node.devices.adopt(sandbox.pod_uid, state.name, state.labels.get(LABEL_DEVICES, ""))
+                self._node.devices.adopt(sandbox.pod_uid, state.name, state.labels)
 
     def reconcile(self, *, before: Assignments, confirmed: bool) -> None:
         """Compare the tasks with the assignments, which have changed since ``before``. ``confirmed``: a master has sent
@@ -241,7 +240,7 @@ class PodManager:
 
 
 def _changed_namespaces(before: Assignments, after: Assignments) -> set[str]:
-    """Return the namespaces in which an object came, went or changed that files and volumes of pods are made from."""
+    """Return the namespaces in which an object came, went or changed that pods' files, volumes or devices come from."""
     if before is after:
         return set()
     names = {name for name in (*before.objects, *after.objects) if name[0] in _FOLLOWED}

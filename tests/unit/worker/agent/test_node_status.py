@@ -40,7 +40,7 @@ def status_of(
         frozenset(pressures),
         images,
         nodes=NodeSettings(),
-        extended={},
+        devices={},
         runtime_version="4.3.1",
         runtime_problem=problem,
         stopping=stopping,

@@ -1,0 +1,132 @@
+"""Keep the claims, classes and slices of the cluster, change by change. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.devices.claims import DeviceClass, ResourceClaim
+from orchestr8.api.devices.node_devices import DRIVER, device_name
+from orchestr8.api.devices.slices import Device, DeviceTaint, DeviceTaintRule, ResourceSlice, ResourceSliceSpec
+from orchestr8.api.meta import Object
+from orchestr8.api.pods.matching import LabelledNode, term_matches
+from orchestr8.store.command import Key
+
+DEVICE_KINDS = ("DeviceClass", "DeviceTaintRule", "ResourceSlice", "ResourceClaim")
+DeviceId = tuple[str, str, str]  # driver, pool, name
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class PublishedDevice:
+    """Holds one device of a slice. ``verdicts``: the value of expressions for it, or why they have none."""
+
+    id: DeviceId
+    device: Device
+    slice: ResourceSlice
+    verdicts: dict[str, bool | str] = field(default_factory=dict)
+
+    @property
+    def reach(self) -> Device | ResourceSliceSpec:
+        """Return the one of the two that says which nodes reach the device."""
+        return self.device if self.slice.spec.per_device_node_selection else self.slice.spec
+
+
+class DeviceIndex:
+    """Knows which devices a node reaches and which are allocated."""
+
+    def __init__(self) -> None:
+        self.claims: dict[tuple[str, str], ResourceClaim] = {}
+        self.classes: dict[str, DeviceClass] = {}
+        self.slices: dict[str, ResourceSlice] = {}
+        self.allocated: Counter[DeviceId] = Counter()  # by how many claims: others may write their status too
+        self._rules: dict[str, DeviceTaintRule] = {}
+        self._devices: dict[str, tuple[PublishedDevice, ...]] = {}  # by slice
+        self._current: dict[str | None, list[str]] | None = None  # node, if it is only one -> slices
+
+    def apply(self, key: Key, obj: Object | None) -> set[str]:
+        """Apply a change, where ``obj`` None means deleted; return the nodes whose own devices it takes or frees."""
+        match obj:
+            case DeviceClass():
+                self.classes[key.name] = obj
+            case DeviceTaintRule():
+                self._rules[key.name] = obj
+            case ResourceSlice():
+                self._put_slice(obj)
+            case _ if key.kind == "ResourceClaim":
+                return self._put_claim((key.namespace, key.name), obj)
+            case _ if key.kind == "ResourceSlice":
+                self.slices.pop(key.name, None)
+                self._devices.pop(key.name, None)
+                self._current = None
+            case _:
+                (self.classes if key.kind == "DeviceClass" else self._rules).pop(key.name, None)
+        return set()
+
+    def reached_from(self, node: LabelledNode) -> list[PublishedDevice]:
+        """Return the node's own devices and then those that it shares, in the order of their pools and slices."""
+        current = self._current_slices()
+        own = [each for name in current.get(node.name, ()) for each in self._devices[name]]
+        shared = (each for name in current.get(None, ()) for each in self._devices[name])
+        return [*own, *(each for each in shared if _reaches(node, each.reach))]
+
+    def taints(self, published: PublishedDevice) -> Iterator[DeviceTaint]:
+        yield from published.device.taints
+        for rule in self._rules.values():
+            if (selector := rule.spec.device_selector) is not None:
+                wanted = (selector.driver, selector.pool, selector.device)
+                if all(part in (None, own) for part, own in zip(wanted, published.id, strict=True)):
+                    yield rule.spec.taint
+
+    def claimed_counts(self, node: Node) -> dict[str, int]:
+        """Return how many units of each of the node's extended resources belong to claims."""
+        name = node.metadata.name
+        return {
+            resource: sum((DRIVER, name, device_name(resource, each)) in self.allocated for each in unit_ids)
+            for resource, unit_ids in (node.status.devices.items() if self.allocated else ())
+        }
+
+    def _put_claim(self, name: tuple[str, str], claim: Object | None) -> set[str]:
+        before, after = _allocated(self.claims.pop(name, None)), _allocated(claim)
+        if isinstance(claim, ResourceClaim):
+            self.claims[name] = claim
+        if before != after:
+            self.allocated -= Counter(before)
+            self.allocated += Counter(after)
+        return {pool for driver, pool, _ in before ^ after if driver == DRIVER}
+
+    def _put_slice(self, new: ResourceSlice) -> None:
+        name, spec = new.metadata.name, new.spec
+        before = self.slices.get(name)
+        self.slices[name] = new
+        if before is None or before.spec != spec:
+            devices = (PublishedDevice((spec.driver, spec.pool.name, each.name), each, new) for each in spec.devices)
+            self._devices[name] = tuple(devices)
+            self._current = None
+
+    def _current_slices(self) -> dict[str | None, list[str]]:
+        """Return the slices that count: those of a pool's newest generation, once all of them are there."""
+        if self._current is None:
+            pools: dict[tuple[str, str], list[ResourceSlice]] = {}
+            for _, each in sorted(self.slices.items()):
+                pools.setdefault((each.spec.driver, each.spec.pool.name), []).append(each)
+            self._current = {}
+            for _, slices in sorted(pools.items()):
+                generation = max(each.spec.pool.generation for each in slices)
+                newest = [each for each in slices if each.spec.pool.generation == generation]
+                for each in newest if len(newest) == newest[0].spec.pool.resource_slice_count else ():
+                    self._current.setdefault(each.spec.node_name, []).append(each.metadata.name)
+        return self._current
+
+
+def _allocated(claim: Object | None) -> set[DeviceId]:
+    allocation = claim.status.allocation if isinstance(claim, ResourceClaim) else None
+    results = allocation.devices.results if allocation is not None else ()
+    return {(each.driver, each.pool, each.device) for each in results if not each.admin_access}
+
+
+def _reaches(node: LabelledNode, reach: Device | ResourceSliceSpec) -> bool:
+    if reach.node_selector is not None:
+        return any(term_matches(term, node) for term in reach.node_selector.node_selector_terms)
+    return bool(reach.all_nodes) or reach.node_name == node.name

@@ -1,0 +1,129 @@
+"""Decide whether the claims of a pod allow a node, and what placing the pod there writes. Pure.
+
+The units of a node's extended resources are also devices for claims, and none may be given both ways. Units that claims
+have are taken off what the node offers as extended resources (cluster.py), and its worker passes them over. Only the
+worker knows which units it has given as an extended resource, so no claim gets a unit of that resource meanwhile.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+import msgspec
+
+from orchestr8.api.devices import pod_claims
+from orchestr8.api.devices.claims import ResourceClaim
+from orchestr8.api.devices.node_devices import DRIVER, attribute_text
+from orchestr8.api.pods.matching import term_matches
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.batches import TransactionStep, put, unchanged
+from orchestr8.master.scheduler.devices.allocator import Allocator, Pick
+from orchestr8.master.scheduler.devices.index import DeviceIndex, PublishedDevice
+from orchestr8.master.scheduler.devices.results import allocated
+from orchestr8.master.scheduler.devices.selectors import AllocationFailed, attribute
+from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult
+from orchestr8.master.scheduler.info import DeviceRefusal, NodeAllocation, NodeInfo, PodFamily
+
+
+class PodDevices:
+    """Answers for one pod, as long as the index does not change."""
+
+    def __init__(self, index: DeviceIndex, pod: Pod) -> None:
+        self._index = index
+        self._pod = pod
+        self._answers: dict[str, tuple[NodeInfo, frozenset[str], tuple[Pick, ...] | DeviceRefusal]] = {}
+
+    def refusal(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> DeviceRefusal | None:
+        answer = self._answer(family, node, usage)
+        return answer if isinstance(answer, DeviceRefusal) else None
+
+    def step(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> TransactionStep:
+        """Return the writes that allocate and reserve the claims on a node that was not refused.
+
+        The slices of the devices are written again as they are. So of two transactions that count on the same free
+        device only one succeeds, even when the scheduler does not know what became of the first.
+        """
+        picks = self._answer(family, node, usage)
+        if isinstance(picks, DeviceRefusal):
+            raise ValueError(f"node {node.name} was refused: {picks.summary}")
+        claims = [each if each.status.allocation else allocated(each, picks, node.name) for each in self._claims]
+        slices = [self._index.slices[name] for name in sorted({device.slice.metadata.name for _, device in picks})]
+        written = (*(pod_claims.reserved_for(each, self._pod) for each in claims), *slices)
+        return TransactionStep(tuple(map(unchanged, written)), tuple(map(put, written)))
+
+    @cached_property
+    def _claims(self) -> list[ResourceClaim]:
+        """Return each claim of the pod once. Raises AllocationFailed while one is missing or not for the pod."""
+        claims: dict[str, ResourceClaim] = {}
+        for own_name, name in pod_claims.claim_names(self._pod).items():
+            if not name:
+                raise AllocationFailed(f'waiting for resourceclaim controller to create resourceclaim "{own_name}"')
+            claim = self._index.claims.get((self._pod.metadata.namespace, name))
+            if claim is None:
+                raise AllocationFailed(f'could not find ResourceClaim "{self._pod.metadata.namespace}/{name}"')
+            if why := pod_claims.why_unusable(self._pod, own_name, claim):
+                raise AllocationFailed(why)
+            claims[name] = claim
+        return list(claims.values())
+
+    @cached_property
+    def _allocator(self) -> Allocator:
+        return Allocator(self._index, [each for each in self._claims if each.status.allocation is None])
+
+    def _answer(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[Pick, ...] | DeviceRefusal:
+        in_use = (*usage.extended.items(), *family.requests.extended)
+        resources = frozenset(attribute_text(resource) for resource, amount in in_use if amount)
+        known = self._answers.get(node.name)
+        if known is not None and known[0] is node and known[1] == resources:
+            return known[2]
+        try:
+            answer = self._search(node, resources)
+        except AllocationFailed as error:
+            answer = DeviceRefusal(str(error), str(error), f"not so: {error}")
+        self._answers[node.name] = (node, resources, answer)
+        return answer
+
+    def _search(self, node: NodeInfo, resources_in_use: frozenset[str]) -> tuple[Pick, ...] | DeviceRefusal:
+        for claim in self._claims:
+            selector = claim.status.allocation.node_selector if claim.status.allocation is not None else None
+            if selector is not None and not any(term_matches(term, node) for term in selector.node_selector_terms):
+                return DeviceRefusal("elsewhere", "resourceclaim not available on the node")
+        if not node.runs_claims:
+            summary = "node(s) didn't match Pod's required features"
+            return DeviceRefusal("older worker", summary, f"the worker of {node.name} were upgraded")
+
+        def is_busy(published: PublishedDevice) -> bool:
+            resource = attribute(published, "resource") if resources_in_use and published.id[0] == DRIVER else None
+            return resource is not None and resource.string in resources_in_use
+
+        devices = self._index.reached_from(node)
+        picks = self._allocator.allocate(devices, is_busy)
+        if picks is not None:
+            return picks
+        remedy = f"{node.name} had free devices for the pod's claims"
+        refusal = DeviceRefusal("none free", "cannot allocate all claims", remedy)
+        if any(map(is_busy, devices)) and self._allocator.allocate(devices, lambda _: False) is not None:
+            remedy = f"no pod asked for these devices of {node.name} as an extended resource"
+            return msgspec.structs.replace(refusal, detail="in use as extended resource", remedy=remedy)
+        return refusal
+
+
+class DeviceClaimsFilter:
+    """Requires that the node reaches the devices of the pod's allocated claims, and has some for the others.
+
+    A change of claims, classes or slices needs no event: it makes the waiting pods with claims new families.
+    """
+
+    retry_events = ClusterEvent.NODE_CAPACITY | ClusterEvent.POD_REMOVED | ClusterEvent.NODE_LABELS
+
+    def relevant(self, family: PodFamily) -> bool:
+        return family.devices is not None
+
+    def passes(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> bool:
+        return self.inspect(family, node, usage)[0].ok
+
+    def inspect(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[FilterResult, ...]:
+        refusal = family.devices.refusal(family, node, usage) if family.devices is not None else None
+        if refusal is None:
+            return (FilterResult("devices", True),)
+        return (FilterResult("devices", False, refusal.detail, refusal.summary, refusal.remedy),)

@@ -1,0 +1,50 @@
+"""What a node is told of ResourceClaims, and what its reports leave alone."""
+
+from __future__ import annotations
+
+from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
+from orchestr8.api.devices.pod_claims import claim_names
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.pods.device_claims import PodResourceClaimStatus
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.batches import transaction
+from orchestr8.master.nodes.assignments import NodeAssignments
+from orchestr8.master.nodes.reports import PodReport, StatusStep, pod_status_step
+from orchestr8.worker.agent.assignments import Assignments
+from tests.unit.master.controllers.cluster import World, node
+from tests.unit.master.scheduler.devices import claim, claiming_pod, stored
+
+
+def told(world: World) -> set[str]:
+    (message,) = NodeAssignments("a").full_state(world.view)
+    return {f"{kind} {name}" for kind, _, name in Assignments().accept(message).objects if kind != "Node"}
+
+
+def world_with_a_pod(*features: str) -> World:
+    world = World()
+    world.change(world.put(node("a")), status={"declared_features": features})
+    for each in (claim("used"), claim("other"), claiming_pod("p", "used", nodeName="a")):
+        world.put(stored(each))
+    return world
+
+
+def test_a_node_sees_only_the_claims_of_its_pods() -> None:
+    assert told(world_with_a_pod(CLAIMS_FEATURE)) == {"Pod p", "ResourceClaim used"}
+
+
+def test_an_older_worker_hears_of_a_pod_with_claims_only_to_confirm_its_deletion() -> None:
+    world = world_with_a_pod()
+    assert told(world) == set()
+    world.put(with_metadata(world.get(Pod, "p"), deletion_timestamp=world.now.wall))
+    assert "Pod p" in told(world)
+
+
+def test_a_report_of_the_node_keeps_the_names_of_the_claims() -> None:
+    world, uses = World(), [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]
+    made = (PodResourceClaimStatus(name="gpu", resource_claim_name="p-gpu"),)
+    pod = world.put(stored(claiming_pod("p", nodeName="a", resourceClaims=uses)))
+    world.change(pod, status={"resource_claim_statuses": made})
+    step = pod_status_step(world.view, "a", PodReport("default", "p", "uid-p", b'{"phase": "Running"}'))
+    assert isinstance(step, StatusStep)
+    world.apply(transaction("", [step]))
+    assert claim_names(world.get(Pod, "p")) == {"gpu": "p-gpu"}
