@@ -36,6 +36,7 @@ from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.controllers.endpoint_mirroring import SKIP_MIRROR
 from orchestr8.master.controllers.transactions import transactions
+from orchestr8.master.dns_service import missing_dns_service
 from orchestr8.names import NameGenerator
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
@@ -59,7 +60,7 @@ def api_server_names(service_cidr: str) -> tuple[str, ...]:
 
 
 def decide(view: View, masters: Iterable[str], api_port: int, service_cidr: str) -> Plan:
-    """Plan the Service and its endpoints.
+    """Plan the Service and its endpoints, and the other Service that every cluster has.
 
     ``masters``: ``host:port`` of each that is reached; one whose host is no address that pods reach is left out.
     """
@@ -70,7 +71,7 @@ def decide(view: View, masters: Iterable[str], api_port: int, service_cidr: str)
     endpoints, endpoint_slice = _endpoints(addresses, api_port), _slice(addresses, api_port)
     writes += _kept(view, endpoint_slice, endpoints=endpoint_slice.endpoints, ports=endpoint_slice.ports)
     writes += _kept(view, endpoints, subsets=endpoints.subsets)
-    return Plan(tuple(writes))
+    return Plan((*writes, *missing_dns_service(view, service_cidr)))
 
 
 def _kept(view: View, wanted: Endpoints | EndpointSlice, **fields: Any) -> Iterator[Write]:

@@ -29,6 +29,12 @@ class DnsSettings(ApiStruct, frozen=True, kw_only=True):
         tuple[str, ...], about("Addresses of DNS servers; those of each node's own resolv.conf unless set.")
     ] = ()
     domains: Annotated[tuple[DnsDomain, ...], about("Domains with servers of their own.", merge_key="suffix")] = ()
+    kube_dns_service: Annotated[
+        bool | None,
+        about(
+            "Whether the Service kube-dns in kube-system is made when it is missing; default true.", zero_matters=True
+        ),
+    ] = None
 
 
 def parse_server(text: str) -> NameServer | None:

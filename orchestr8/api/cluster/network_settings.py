@@ -61,7 +61,8 @@ class NetworkSettings(ApiStruct, frozen=True, kw_only=True):
     external_ip_ranges: Annotated[
         tuple[str, ...],
         about(
-            "Networks out of which spec.externalIPs of Services may be, such as 192.0.2.0/28. None: no such address."
+            "Networks out of which spec.externalIPs of Services may be, such as 192.0.2.0/28; "
+            "default any, hardened none."
         ),
     ] = ()
 

@@ -13,11 +13,13 @@ import msgspec
 from orchestr8.addresses import parse_address, parse_network
 from orchestr8.api.cluster.network_settings import DEFAULT_VXLAN_PORT, DEFAULT_WIREGUARD_PORT
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.service import EndpointSlice
 
 API_SERVICE = ("default", "kubernetes")  # namespace and name; its slice of the same name holds the masters' API
 _SSH, _API, _RPC = 22, 6443, 7443
+_EVERYWHERE = ("0.0.0.0/0", "::/0")
 
 
 class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +82,7 @@ def host_reservations(
     ``own_ports`` are TCP ports of this host, or of the masters, besides the usual ones.
     """
     network = settings.spec.network
+    is_hardened = settings.spec.security.defaults == HARDENED
     wireguard = network.wireguard_port or DEFAULT_WIREGUARD_PORT
     overlay = {("UDP", port) for port in (network.vxlan_port or DEFAULT_VXLAN_PORT, wireguard, wireguard + 1)}
     served = {port.port for port in (api.ports if api is not None else ()) if port.port}
@@ -90,7 +93,7 @@ def host_reservations(
         ports=HostReservations().ports | overlay | {("TCP", port) for port in (*served, *own_ports)},
         nodes=own,
         masters=frozenset(hosts - own - {""}),
-        external_ranges=network.external_ip_ranges,
+        external_ranges=network.external_ip_ranges or (() if is_hardened else _EVERYWHERE),
     )
 
 

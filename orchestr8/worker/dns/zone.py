@@ -14,22 +14,17 @@ import msgspec
 
 from orchestr8.addresses import parse_address
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
-from orchestr8.api.meta import Object, ObjectMeta
-from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service, ServicePort, ServiceSpec
-from orchestr8.worker.dns.base import ADDRESS, PORT
+from orchestr8.api.meta import Object
+from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
+from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
+from orchestr8.worker.dns.base import ADDRESS
 
 SPECIFICATION = "1.1.0"
 _KINDS = ("Service", "EndpointSlice")
 _PROTOCOLS = ("_tcp", "_udp", "_sctp")
 _FAMILIES = {4: "A", 6: "AAAA"}
-# Configurations of nginx, HAProxy and others name their resolver so. A stored Service of this name comes first.
-_KUBE_DNS = Service(
-    metadata=ObjectMeta(name="kube-dns", namespace="kube-system"),
-    spec=ServiceSpec(
-        cluster_ip=ADDRESS,
-        ports=(ServicePort(name="dns", port=PORT, protocol="UDP"), ServicePort(name="dns-tcp", port=PORT)),
-    ),
-)
+# Configurations of nginx, HAProxy and others name their resolver so. This stands in while none is stored.
+_KUBE_DNS = dns_service(ADDRESS)
 
 Names = Mapping[tuple[str, str, str], Object]
 
@@ -87,11 +82,7 @@ class Zone:
                 return _of_dashed(dashed)
             case ["svc", "kube-system"]:
                 return {}
-            case ["svc", "kube-system", "kube-dns", *rest] if (
-                "Service",
-                "kube-system",
-                "kube-dns",
-            ) not in self._objects:
+            case ["svc", "kube-system", "kube-dns", *rest] if ("Service", *DNS_SERVICE) not in self._objects:
                 return self._of_service(_KUBE_DNS, rest)
             case ["svc", namespace]:
                 return {} if self._namespaces.get(namespace) else None

@@ -75,6 +75,21 @@ def test_a_pod_reaches_the_masters_by_their_service(cluster: Cluster, pods: Spac
     until("the API is reached", lambda: cluster.kubectl(*command, check=False), holds=lambda text: "reached" in text)
 
 
+def test_the_address_of_kube_dns_answers_pods_and_their_nodes(cluster: Cluster, pods: Space) -> None:
+    listed = ("get", "services", "-n", "kube-system", "-l", "k8s-app=kube-dns", "-o", "jsonpath={..clusterIP}")
+    assert cluster.kubectl(*listed) == "10.96.0.10"
+    assert "10.96.0.10" in look_up(cluster, "kube-dns.kube-system.svc.cluster.local")
+    pods.create(pod("on-host", hostNetwork=True))
+    pods.pod_when("on-host", "is live", is_live)
+    for client in ("client", "on-host"):
+        inside = ("exec", "-n", pods.name, client, "--")
+        assert pods.address("web") in cluster.kubectl(
+            *inside, "nslookup", "-type=a", f"web.{KUBERNETES_NAMES}", "10.96.0.10"
+        )
+        cluster.kubectl(*inside, "sh", "-c", "nc -w 1 10.96.0.10 53 </dev/null")
+    pods.delete("Pod", "on-host")
+
+
 def test_a_pods_resolv_conf_names_its_nodes_server(cluster: Cluster, pods: Space) -> None:
     text = cluster.kubectl("exec", "-n", pods.name, "client", "--", "cat", "/etc/resolv.conf")
     lines = text.splitlines()

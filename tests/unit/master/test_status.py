@@ -11,7 +11,8 @@ import pytest
 from orchestr8.api import codec, kinds
 from orchestr8.api.cluster.network_settings import NetworkStatus, NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeStatus
-from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsStatus
+from orchestr8.api.cluster.security_settings import SecuritySettings
+from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
 from orchestr8.api.config import Namespace
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec
@@ -214,7 +215,10 @@ def test_the_network_line_says_plainly_that_traffic_is_not_encrypted() -> None:
 def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are_named() -> None:
     spec = ServiceSpec(external_ips=("192.0.2.1",))
     old = Service(metadata=ObjectMeta(name="web", namespace="default"), spec=spec)
-    (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old))["warnings"]
+    assert not cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old))["warnings"]
+    hardened = ClusterSettingsSpec(security=SecuritySettings(defaults="hardened"))
+    chosen = ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=hardened)
+    (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old, chosen))["warnings"]
     assert warning.startswith(
         "Service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the"
     )

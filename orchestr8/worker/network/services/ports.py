@@ -16,9 +16,11 @@ import msgspec
 from orchestr8.addresses import parse_network
 from orchestr8.api.network import load_balancer as balancer
 from orchestr8.api.network import service as api
+from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.reservations import API_SERVICE, HostReservations
 from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.network.base import ApiRelayConfig, Backend, HealthCheck, ProxyPort
+from orchestr8.worker.network.pod_links import GATEWAY
 from orchestr8.worker.network.services.endpoints import (
     EndpointsByPort,
     LocalNode,
@@ -36,6 +38,7 @@ _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}
 # Whoever gives a Service one of these labels forwards its traffic in another way.
 _LEFT_ALONE_LABELS = ("service.kubernetes.io/headless", "service.kubernetes.io/service-proxy-name")
 _ANY_ADDRESS = ("", "0.0.0.0", "::")
+_OWN_DNS = Backend(GATEWAY, 53)
 
 Name = tuple[str, str]  # namespace, name
 Slices = tuple[api.EndpointSlice, ...]
@@ -160,6 +163,7 @@ def _service_ports(service: api.Service, slices: Slices, node: LocalNode) -> Ite
     spec = service.spec
     if spec.type == "ExternalName":
         return
+    is_own_dns = (service.metadata.namespace, service.metadata.name) == DNS_SERVICE and not (spec.selector or slices)
     offered = endpoints_by_port(slices)
     ranges = tuple(each for each in spec.load_balancer_source_ranges if _is_network(each))
     for address in spec.cluster_ips or (spec.cluster_ip or "",):
@@ -167,7 +171,15 @@ def _service_ports(service: api.Service, slices: Slices, node: LocalNode) -> Ite
         if is_unicast(address, family) and not node.reserved.is_host(address):
             for port in spec.ports:
                 if _is_known(port):
-                    yield _service_port(service, port, address, family, offered, ranges, node)
+                    translated = _service_port(service, port, address, family, offered, ranges, node)
+                    yield _to_own_dns(translated) if is_own_dns else translated
+
+
+def _to_own_dns(port: ProxyPort) -> ProxyPort:
+    """Lead a port of kube-dns to this node's DNS server, if that can serve it."""
+    if port.family != "IPv4" or port.port != _OWN_DNS.port:
+        return port
+    return msgspec.structs.replace(port, backends=(_OWN_DNS,), local_backends=(_OWN_DNS,))
 
 
 def _service_port(

@@ -8,6 +8,7 @@ import pytest
 
 from orchestr8.api.cluster.network_settings import NetworkSettings
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
+from orchestr8.api.cluster.security_settings import SecuritySettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service, SliceEndpointPort
@@ -31,8 +32,9 @@ def hosts(api: Api) -> Api:
     return api
 
 
-def allow(api: Api, *ranges: str) -> None:
-    spec = ClusterSettingsSpec(network=NetworkSettings(external_ip_ranges=ranges))
+def allow(api: Api, *ranges: str, defaults: str | None = None) -> None:
+    network, security = NetworkSettings(external_ip_ranges=ranges), SecuritySettings(defaults=defaults)
+    spec = ClusterSettingsSpec(network=network, security=security)
     api.store.put(ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=spec))
 
 
@@ -57,12 +59,22 @@ async def test_a_service_claims_nothing_of_hosts_and_masters(hosts: Api, wanted:
     assert answer.status in (403, 422) and why in answer.value["message"]
 
 
+@pytest.mark.parametrize(
+    ("ranges", "defaults", "status"), [((), None, 201), ((), "hardened", 403), (("192.0.2.0/24",), "hardened", 201)]
+)
+async def test_without_ranges_the_defaults_decide(
+    hosts: Api, ranges: tuple[str, ...], defaults: str | None, status: int
+) -> None:
+    allow(hosts, *ranges, defaults=defaults)
+    assert (await hosts.call("POST", SERVICES, at(80, "192.0.2.1"))).status == status
+
+
 async def test_an_allowed_address_is_given_and_one_that_was_stored_before_stays_until_it_is_taken_out(
     hosts: Api,
 ) -> None:
     made = await hosts.made("POST", SERVICES, at(80, FREE, NODE))
     assert made["spec"]["externalIPs"] == [FREE, NODE]
-    allow(hosts)
+    allow(hosts, defaults="hardened")
     one = f"{SERVICES}/web"
     await hosts.made("PATCH", one, {"spec": {"ports": [{"port": 81}]}}, content_type=MERGE)
     more = await hosts.call("PATCH", one, {"spec": {"externalIPs": [FREE, "10.0.0.4"]}}, content_type=MERGE)

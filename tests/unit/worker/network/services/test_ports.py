@@ -308,3 +308,14 @@ def test_what_did_not_change_is_taken_from_the_translation_of_before() -> None:
     assert after.ports[0] is before.ports[0]
     assert ips(after.ports[1].backends) == ["10.70.1.6"]
     assert ports.translate(services[:1], slices, after).ports == before.ports[:1]
+
+
+def test_kube_dns_leads_to_this_node_unless_it_has_endpoints_of_its_own() -> None:
+    def backends(selector: dict[str, str], *slices: EndpointSlice) -> tuple[Backend, ...]:
+        dns = service("kube-dns", ports=(ServicePort(port=53),), selector=selector)
+        return only([with_metadata(dns, namespace="kube-system")], list(slices)).backends
+
+    assert backends({}) == (Backend("169.254.1.1", 53),)
+    assert backends({"k8s-app": "kube-dns"}) == ()
+    theirs = part(endpoint("10.70.1.5"), of="kube-dns", namespace="kube-system", port=53)
+    assert backends({}, theirs) == (Backend("10.70.1.5", 53),)

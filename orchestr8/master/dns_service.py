@@ -1,0 +1,35 @@
+"""Plan the Service ``kube-dns`` in kube-system, by which programs find the cluster's DNS. Pure.
+
+It has neither selector nor endpoints: each node leads its address to its own DNS server. A Service of this name that
+exists is left alone, so users can give it a selector or have their own.
+
+Source: Kubernetes, "Debugging DNS Resolution", "Service ClusterIP allocation".
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator
+
+from orchestr8.api.config import Namespace
+from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
+from orchestr8.api.network.service import Service
+from orchestr8.master import settings
+from orchestr8.store.plan import Create
+from orchestr8.store.view import View
+
+_USUAL_OFFSET = 10  # where installers put it, and so where manifests expect it
+
+
+def missing_dns_service(view: View, service_cidr: str) -> Iterator[Create]:
+    """Yield the Service if it is missing. Without the usual address, the address controller gives it any."""
+    namespace, name = DNS_SERVICE
+    if view.get(Service, namespace, name) is not None or view.get(Namespace, "", namespace) is None:
+        return
+    if settings.cluster_settings(view).spec.dns.kube_dns_service is False:
+        return
+    network = ipaddress.IPv4Network(service_cidr)
+    usual = network.network_address + _USUAL_OFFSET
+    is_free = usual < network.broadcast_address and not any(view.services_holding(str(usual)))
+    yield Create(apply_defaults(dns_service(str(usual) if is_free else None)))

@@ -1,0 +1,45 @@
+"""Test that the Service kube-dns is made where it is missing, and that nobody's Service or address is taken for it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.api.cluster.dns_settings import DnsSettings
+from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.validation import validate_create
+from orchestr8.master.dns_service import missing_dns_service
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import SERVICES, service
+
+
+@pytest.fixture
+async def api() -> Api:
+    api = Api()
+    await api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
+    return api
+
+
+def missing(api: Api, service_cidr: str = "10.96.0.0/16") -> list[Any]:
+    return [write.obj for write in missing_dns_service(api.store.view(), service_cidr)]
+
+
+async def test_it_is_made_once_with_the_usual_address_and_label(api: Api) -> None:
+    (made,) = missing(api)
+    assert (made.spec.cluster_ip, made.metadata.labels) == ("10.96.0.10", {"k8s-app": "kube-dns"})
+    assert validate_create(made) == ()
+    api.store.put(made)
+    assert missing(api) == []
+
+
+async def test_it_asks_for_no_address_that_is_taken_or_outside_the_range(api: Api) -> None:
+    await api.made("POST", SERVICES, service(clusterIP="10.96.0.10"))
+    assert [each.spec.cluster_ip for each in (*missing(api), *missing(api, "10.97.0.0/29"))] == [None, None]
+
+
+async def test_it_is_not_made_when_the_settings_say_so(api: Api) -> None:
+    spec = ClusterSettingsSpec(dns=DnsSettings(kube_dns_service=False))
+    api.store.put(ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=spec))
+    assert missing(api) == []
