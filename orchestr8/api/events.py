@@ -11,6 +11,7 @@ from typing import Annotated
 
 import msgspec
 
+from orchestr8.api import syntax
 from orchestr8.api.columns import Cell, Column, age
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, MicroTime, Time, about, always, empty
@@ -160,6 +161,7 @@ def _event_row(event: Event, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=Event,
+        name_syntax=syntax.path_segment,
         short_names=("ev",),
         level=0,
         selectable_fields={

@@ -11,6 +11,8 @@ from typing import Any
 from orchestr8.api import quantity
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.pod import Container, EphemeralContainer, NodeSelectorTerm, Pod, PodSpec, PodTemplateSpec
+from orchestr8.api.pods.volumes import Volume, VolumeProjection
+from orchestr8.api.storage.volume import PersistentVolumeSpec
 from orchestr8.api.workloads.jobs import CronJob
 from orchestr8.api.workloads.replication_controller import PodTemplate
 
@@ -33,6 +35,18 @@ _OLD_ANNOTATIONS = {
     "container.seccomp.security.alpha.kubernetes.io": _SECCOMP,
     "container.apparmor.security.beta.kubernetes.io": 'deprecated since v1.30; use the "appArmorProfile" field instead',
 }
+# By attribute: the field as Kubernetes' warning spells it, and what became of the driver.
+_OLD_DRIVERS = {
+    "cephfs": "cephfs: deprecated in v1.28, non-functional in v1.31+",
+    "flocker": "flocker: deprecated in v1.22, non-functional in v1.25+",
+    "git_repo": "gitRepo: deprecated in v1.11, and disabled by default in v1.33+",
+    "glusterfs": "glusterfs: deprecated in v1.25, non-functional in v1.26+",
+    "photon_persistent_disk": "photonPersistentDisk: deprecated in v1.11, non-functional in v1.16+",
+    "quobyte": "quobyte: deprecated in v1.22, non-functional in v1.25+",
+    "rbd": "rbd: deprecated in v1.28, non-functional in v1.31+",
+    "scale_io": "scaleIO: deprecated in v1.16, non-functional in v1.22+",
+    "storageos": "storageOS: deprecated in v1.22, non-functional in v1.25+",
+}
 _NO_SELECTOR = "labelSelector: a null labelSelector results in matching no pod"
 
 _Containers = tuple[tuple[str, Container | EphemeralContainer], ...]
@@ -52,6 +66,10 @@ def field_warnings(obj: Object) -> Iterator[str]:
         advice = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{path}.terminationGracePeriodSeconds: {advice}"
     yield from _placement_warnings(spec, path)
+    for index, volume in enumerate(spec.volumes):
+        yield from driver_warnings(volume, f"{path}.volumes[{index}]")
+        if volume.projected is not None and VolumeProjection() in volume.projected.sources:
+            yield f'volume "{volume.name}" (Projected) has no sources provided'
     yield from _repeated((each.ip for each in spec.host_aliases), f"{path}.hostAliases", "ip")
     yield from _repeated((each.name or "" for each in spec.image_pull_secrets), f"{path}.imagePullSecrets", "name")
     for index, secret in enumerate(spec.image_pull_secrets):
@@ -67,6 +85,11 @@ def field_warnings(obj: Object) -> Iterator[str]:
             yield from fraction_warnings(container.resources.requests, f"{field_path}.resources.requests")
         yield from _hidden_variables(container, field_path)
     yield from _ports(containers)
+
+
+def driver_warnings(volume: Volume | PersistentVolumeSpec, path: str) -> Iterator[str]:
+    """Yield a warning if the volume is of a driver that Kubernetes has removed."""
+    return (f"{path}.{text}" for name, text in _OLD_DRIVERS.items() if getattr(volume, name, None) is not None)
 
 
 def _pod_of(obj: Any) -> tuple[str, ObjectMeta, PodSpec] | None:

@@ -9,7 +9,10 @@ from collections.abc import Iterator
 from ipaddress import ip_interface
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.field_warnings import field_warnings, fraction_warnings
+from orchestr8.api.config import Secret
+from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.api.custom.format_warnings import format_warnings
+from orchestr8.api.field_warnings import driver_warnings, field_warnings, fraction_warnings
 from orchestr8.api.meta import Object
 from orchestr8.api.network import ingress
 from orchestr8.api.network.policy import NetworkPolicy
@@ -17,23 +20,34 @@ from orchestr8.api.network.service import Endpoints, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec
 from orchestr8.api.storage.volume import OLD_CLASS, PersistentVolume
+from orchestr8.api.well_known import TLS_SECRET
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.replication_controller import ReplicationController
 from orchestr8.api.workloads.stateful import StatefulSet
 
 _OLD_HINTS = "service.kubernetes.io/topology-aware-hints"
+_LABEL_CHARS = 63
 
 
 def object_warnings(obj: Object, *, is_new: bool) -> Iterator[str]:
     """Yield all warnings for a new object, or for one whose spec has changed."""
-    if is_new and "." in obj.metadata.name:
-        yield from _dotted_name(obj)
+    if is_new and ("." in obj.metadata.name or len(obj.metadata.name) > _LABEL_CHARS):
+        yield from _name_warnings(obj)
     if isinstance(obj, PersistentVolumeClaim | PersistentVolume) and OLD_CLASS in obj.metadata.annotations:
         yield f'metadata.annotations[{OLD_CLASS}]: deprecated since v1.8; use "storageClassName" attribute instead'
     match obj:
         case PersistentVolumeClaim():
             yield from _claim_warnings(obj.spec, "spec")
+        case PersistentVolume():
+            yield from driver_warnings(obj.spec, "spec")
+        case CustomResourceDefinition():
+            yield from format_warnings(obj)
+        case Secret() if obj.type == TLS_SECRET:
+            for key, part in (("tls.crt", "certificate"), ("tls.key", "key")):
+                if b"-----BEGIN " not in obj.data.get(key, b""):
+                    yield f"tls: failed to find any PEM data in {part} input"
+                    break
         case StatefulSet():
             for index, claim in enumerate(obj.spec.volume_claim_templates):
                 yield from _claim_warnings(claim.spec, f"spec.volumeClaimTemplates[{index}]")
@@ -58,16 +72,19 @@ def object_warnings(obj: Object, *, is_new: bool) -> Iterator[str]:
     yield from field_warnings(obj)
 
 
-def _dotted_name(obj: Object) -> Iterator[str]:
+def _name_warnings(obj: Object) -> Iterator[str]:
     if isinstance(obj, Pod):
-        used = "as the Pod's hostname"
+        used = "in the Pod's hostname"
     elif isinstance(obj, CronJob | Deployment | Job | ReplicaSet | ReplicationController):
         used = "in Pod names and hostnames"
     else:
         return
+    name = obj.metadata.name
+    faults = [f"must be no more than {_LABEL_CHARS} characters"] if len(name) > _LABEL_CHARS else []
+    faults += ["must not contain dots"] if "." in name else []
     yield (
         f"metadata.name: this is used {used}, which can result in surprising behavior;"
-        " a DNS label is recommended: [must not contain dots]"
+        f" a DNS label is recommended: [{' '.join(faults)}]"
     )
 
 

@@ -9,36 +9,31 @@ import re
 
 KNOWN = {
     # -- refused here ----------------------------------------------------------------------------------------------
-    "what is not carried out is refused or named": r"not supported by orchestr8|has no effect on orchestr8",
     "an address with leading zeros is octal to some programs": r"\b010\.1\.2\.3",
     "a date so far ahead does not exist": r"refused: .*Seconds: .* must be less than or equal to 2147483647",
-    "in Kubernetes the node refuses it, here the API": r"refused: .*(unsafe sysctl|localhostProfile: Req)",
-    "it would become another line or option of resolv.conf": r"refused: .*dnsConfig.options.* without spaces",
-    "the cluster's operator allows ranges of external addresses": r"refused: .*spec.network.externalIPRanges",
     "it could never work": (
         r"^(LimitRange: refused: .* greater than or equal to 0"
         r"|EndpointSlice: refused: ports\[0\].port"
-        r"|HorizontalPodAutoscaler: refused: .*resource.name: Unsupported"
         r"|PersistentVolume: refused: spec.local.path: .* absolute"
         r"|StatefulSet: refused: .*metadata.name: Duplicate"
-        r"|CustomResourceDefinition: refused: .*x-kubernetes-int-or-string"
+        r"|Pod: refused: .*localhostProfile: Required"
         r"|Node: .*10\.1\.2\.3/8"
-        r"|Pod: refused: .*emptyDir.medium: Unsupported"
         r"|Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always')"
     ),
+    # -- warned of here --------------------------------------------------------------------------------------------
+    "what is not carried out is named": r"only we warn: .*(not supported by|has no effect on) orchestr8",
     # -- stored otherwise ------------------------------------------------------------------------------------------
     "the cluster's own eviction seconds": r"tolerationSeconds is 300 in Kubernetes, 3 here",
     "Kubernetes' 7 s more are a sign to itself": r"expirationSeconds is 3607 in Kubernetes, 3600 here",
     "a controller or the node writes it a moment later": (
         r"^(Node: (spec.taints|status.(daemonEndpoints|nodeInfo|allocatable)) is"
-        r"|Pod: status.conditions is .*SchedulingGated"
-        r"|PersistentVolume: status.lastPhaseTransitionTime)"
+        r"|Pod: status.conditions is .*SchedulingGated)"
     ),
+    "each server reads its own clock": r"status.lastPhaseTransitionTime is '.*' in Kubernetes, '.*' here",
     "only clients of a removed version read it": r"deprecated.daemonset.template.generation",
     "we count its changes too": r"^HorizontalPodAutoscaler: metadata.generation",
-    "we write down what Kubernetes only acts on": (
-        r"(scaleDown.stabilizationWindowSeconds|updateStrategy.rollingUpdate) is None in Kubernetes"
-    ),
+    "we write down what Kubernetes only acts on": r"scaleDown.stabilizationWindowSeconds is None in Kubernetes",
+    "volumes of the old drivers are kept as they were written": r"\.(iscsi|rbd|azureDisk|scaleIO)\.\w+ is .* None here",
     "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
     "empty counts as absent": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
     "an owner that is named twice stays so": r"^ConfigMap: .*metadata.ownerReferences",

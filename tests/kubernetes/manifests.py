@@ -73,6 +73,8 @@ NODE_AFFINITY = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecutio
 CLAIM = GOOD["PersistentVolumeClaim"]["spec"]
 JOB = {"template": template(restartPolicy="Never")}
 TARGET = {"type": "Utilization", "averageUtilization": 50}
+APP_ARMOR = "container.apparmor.security.beta.kubernetes.io"
+PROFILES = {"a": "unconfined", "b": "runtime/default", "c": "localhost/mine"}
 PORT_80 = {"ports": [{"containerPort": 80}]}
 
 MANIFESTS: dict[str, Manifest] = {
@@ -246,5 +248,27 @@ MANIFESTS: dict[str, Manifest] = {
         Change({"status": {"conditions": [APPROVED]}}, "approval"),
         spec=asks(signer="example.com/signer")["spec"],
     ),
+    "old-drivers": pod(
+        volumes=[
+            {"name": "a", "iscsi": {"targetPortal": "a", "iqn": "iqn.2001-04.a:b", "lun": 0}},
+            {"name": "b", "cephfs": {"monitors": ["a"]}},
+            {"name": "c", "storageos": {"volumeName": "a"}},
+        ]
+    ),
+    "profiles-by-annotation": pod(
+        metadata={"annotations": {f"{APP_ARMOR}/{name}": text for name, text in PROFILES.items()}},
+        containers=[container(name=name) for name in PROFILES],
+    ),
+    "no-certificate": good("Secret", type="kubernetes.io/tls", data={"tls.crt": "", "tls.key": ""}, stringData=None),
+    "rolling-by-name": with_spec("StatefulSet", updateStrategy={"type": "RollingUpdate"}),
+    "unsafe-sysctl": pod(securityContext={"sysctls": [{"name": "net.core.somaxconn", "value": "1024"}]}),
+    "odd-medium": pod(volumes=[{"name": "a", "emptyDir": {"medium": "memory"}}]),
+    "empty-projection": pod(volumes=[{"name": "a", "projected": {"sources": [{}]}}]),
+    "two-words-for-dns": pod(dnsConfig={"options": [{"name": "ndots: 2"}]}),
+    "every-few-seconds": with_spec("CronJob", spec(schedule="@every 90s"), schedule="@every 10s"),
+    "external-address": with_spec("Service", externalIPs=["192.0.2.1"]),
+    "raw-claim": with_spec("PersistentVolumeClaim", volumeMode="Block"),
+    "cloned-claim": with_spec("PersistentVolumeClaim", dataSource={"kind": "PersistentVolumeClaim", "name": "a"}),
+    "filled-claim": with_spec("PersistentVolumeClaim", dataSourceRef={"apiGroup": "a.b", "kind": "A", "name": "a"}),
     "policy-changes": good("NetworkPolicy", spec(egress=[{}])),
 }

@@ -31,7 +31,7 @@ ELSEWHERE = (".status", ".managedFields", ".ephemeralContainers", ".initContaine
 DROPPED = (
     *(".stopSignal", "[0].restartPolicy", ".restartPolicyRules", ".hostnameOverride", ".fileKeyRef", ".tolerance"),
     *(".volumes[0].image", ".podCertificate", ".clusterTrustBundle", ".configSource", ".deprecatedTopology"),
-    ".preferredHolder",
+    *(".preferredHolder", ".dataSourceRef.namespace"),
 )
 DROPPED_BY_KIND = {"Lease": (".strategy",), "StatefulSet": (".maxUnavailable",), "ServiceAccount": (".secrets",)}
 

@@ -137,6 +137,7 @@ def _request_row(request: CertificateSigningRequest, now: dt.datetime) -> list[C
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=CertificateSigningRequest,
+        name_syntax=syntax.path_segment,
         short_names=("csr",),
         namespaced=False,
         subresources=(

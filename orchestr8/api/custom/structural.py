@@ -98,11 +98,8 @@ def _check(errors: FieldErrors, schema: JSONSchemaProps, path: str, *, correlate
 
 
 def _check_type(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> None:
-    if schema.int_or_string:
-        if schema.type:
-            errors.forbidden(f"{path}.type", "must be empty if x-kubernetes-int-or-string is true")
-    elif not schema.type:
-        if not schema.preserve_unknown_fields:
+    if not schema.type:
+        if not (schema.preserve_unknown_fields or schema.int_or_string):
             errors.required(f"{path}.type", "must not be empty for specified object fields")
     else:
         errors.one_of(f"{path}.type", schema.type, _TYPES)

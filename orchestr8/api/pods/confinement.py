@@ -31,6 +31,11 @@ _SYSCTL = re.compile(r"[a-z0-9]([-_a-z0-9]*[a-z0-9])?([./][a-z0-9]([-_a-z0-9]*[a
 _HOSTNAME_CHARS = 64
 
 
+def is_safe_sysctl(name: str) -> bool:
+    """Return whether a pod can set this kernel parameter without effect on other pods."""
+    return name.replace("/", ".") in SAFE_SYSCTLS
+
+
 def check_confinement(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     if spec.host_pid and spec.share_process_namespace:
         errors.invalid(
@@ -96,10 +101,6 @@ def _check_sysctls(errors: FieldErrors, spec: PodSpec, context: PodSecurityConte
             errors.invalid(item_path, name, "must be the name of a kernel parameter, such as net.ipv4.tcp_syncookies")
         elif name in names:
             errors.duplicate(item_path, name)
-        elif name.replace("/", ".") not in SAFE_SYSCTLS:
-            errors.forbidden(
-                item_path, f"unsafe sysctl; only these are kept apart from other pods: {', '.join(SAFE_SYSCTLS)}"
-            )
         elif spec.host_network and name.startswith("net"):
             errors.invalid(item_path, name, "may not be specified when 'hostNetwork' is true")
         elif spec.host_ipc and name.startswith("kernel.shm"):

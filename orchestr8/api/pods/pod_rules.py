@@ -184,13 +184,8 @@ def _check_dns(errors: FieldErrors, spec: PodSpec, path: str) -> None:
         if problem := syntax.search_domain(domain):
             errors.invalid(f"{path}.dnsConfig.searches[{index}]", domain, problem)
     for index, option in enumerate(config.options):
-        item_path = f"{path}.dnsConfig.options[{index}]"
         if not option.name:
-            errors.required(f"{item_path}.name")
-        elif problem := syntax.word(option.name):
-            errors.invalid(f"{item_path}.name", option.name, problem)
-        if option.value and (problem := syntax.word(option.value)):
-            errors.invalid(f"{item_path}.value", option.value, problem)
+            errors.required(f"{path}.dnsConfig.options[{index}].name")
 
 
 def check_pod_update(errors: FieldErrors, old: Pod, new: Pod) -> None:

@@ -36,7 +36,6 @@ FILE_FIELD_PATHS = (
     "metadata.namespace",
     "metadata.uid",
 )
-MEDIA = ("Memory", "HugePages")
 
 
 def check_volumes(errors: FieldErrors, volumes: tuple[Volume, ...], path: str) -> None:
@@ -70,9 +69,6 @@ def _check_source(errors: FieldErrors, volume: Volume, path: str) -> None:
         errors.forbidden(f"{path}.{extra}", "may not specify more than 1 volume type")
     if volume.empty_dir is not None:
         _check_size(errors, volume.empty_dir.size_limit, f"{path}.emptyDir.sizeLimit")
-        medium = volume.empty_dir.medium
-        if medium and not medium.startswith(MEDIA):
-            errors.not_supported(f"{path}.emptyDir.medium", medium, MEDIA)
     if volume.host_path is not None:
         check_host_path(errors, volume.host_path, f"{path}.hostPath")
     if volume.nfs is not None:
@@ -145,9 +141,7 @@ def _check_projected(errors: FieldErrors, source: ProjectedVolumeSource, path: s
     for index, one in enumerate(source.sources):
         item_path = f"{path}.sources[{index}]"
         named = [name for name in one.__struct_fields__ if getattr(one, name) is not None]
-        if not named:
-            errors.required(item_path, "must specify a source")
-        elif len(named) > 1:
+        if len(named) > 1:
             errors.forbidden(item_path, "may not specify more than 1 source")
         for name, entries in (("configMap", one.config_map), ("secret", one.secret)):
             if entries is None:

@@ -21,11 +21,28 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeC
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 
 K = TypeVar("K", bound=Object)
+_OLD_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 
 
 def default_claim(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
     claim = _protected(claim, claims.PROTECTION)
-    return change(claim, spec=default_claim_spec(claim.spec), status=fill(claim.status, phase="Pending"))
+    spec = _with_both_sources(default_claim_spec(claim.spec))
+    return change(claim, spec=spec, status=fill(claim.status, phase="Pending"))
+
+
+def _with_both_sources(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaimSpec:
+    """Return the spec with its source in both fields, as provisioners read either.
+
+    The older field on its own knows claims and snapshots only, and Kubernetes drops anything else from it.
+    """
+    local, reference = spec.data_source, spec.data_source_ref
+    if reference is not None:
+        same = claims.TypedLocalObjectReference(api_group=reference.api_group, kind=reference.kind, name=reference.name)
+        return spec if reference.namespace else fill(spec, data_source=same)
+    if local is None or (local.api_group or "", local.kind) not in _OLD_SOURCES:
+        return change(spec, data_source=None)
+    reference = claims.TypedObjectReference(api_group=local.api_group, kind=local.kind, name=local.name)
+    return change(spec, data_source_ref=reference)
 
 
 def default_claim_spec(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaimSpec:

@@ -126,7 +126,8 @@ def _check_metric(errors: FieldErrors, metric: MetricSpec, path: str) -> None:
 
 
 def _check_resource(errors: FieldErrors, name: str, path: str) -> None:
-    errors.one_of(path, name, ("cpu", "memory"), optional=False)
+    if not name:
+        errors.required(path, "must specify a resource name")
 
 
 def _check_identifier(errors: FieldErrors, metric: MetricIdentifier, path: str) -> None:

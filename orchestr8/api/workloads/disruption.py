@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
+from orchestr8.api import syntax
 from orchestr8.api.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, empty
@@ -88,6 +89,7 @@ def _budget_row(budget: PodDisruptionBudget, now: dt.datetime) -> list[Cell]:
 KINDS: tuple[Kind, ...] = (
     Kind(
         cls=PodDisruptionBudget,
+        name_syntax=syntax.path_segment,
         short_names=("pdb",),
         subresources=(STATUS,),
         generation=True,

@@ -140,10 +140,8 @@ def zone(name: str | None) -> tzinfo:
 
 
 def _period(text: str) -> timedelta:
-    seconds = durations.parse_seconds(text)
-    if seconds < 60 or seconds % 60:
-        raise ValueError(f"@every {text[:32]}: must be whole minutes, at least one")
-    return timedelta(seconds=seconds)
+    """Return the period in whole seconds. Jobs are named after their minute, so there is at most one in each."""
+    return max(timedelta(seconds=int(durations.parse_seconds(text))), _MINUTE)
 
 
 def _field(name: str, text: str, allowed: range, names: tuple[str, ...] = ()) -> tuple[int, ...]:

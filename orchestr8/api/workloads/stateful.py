@@ -142,10 +142,11 @@ def default_stateful_set(stateful_set: StatefulSet) -> StatefulSet:
         update_strategy=StatefulSetUpdateStrategy(),
         persistent_volume_claim_retention_policy=StatefulSetPersistentVolumeClaimRetentionPolicy(),
     )
-    strategy = fill(spec.update_strategy or StatefulSetUpdateStrategy(), type="RollingUpdate")
-    if strategy.type == "RollingUpdate":
-        rolling = fill(strategy.rolling_update or RollingUpdateStatefulSetStrategy(), partition=0)
-        strategy = change(strategy, rolling_update=rolling)
+    strategy = spec.update_strategy or StatefulSetUpdateStrategy()
+    if not strategy.type:
+        strategy = fill(strategy, type="RollingUpdate", rolling_update=RollingUpdateStatefulSetStrategy())
+    if strategy.type == "RollingUpdate" and strategy.rolling_update is not None:
+        strategy = change(strategy, rolling_update=fill(strategy.rolling_update, partition=0))
     retention = fill(
         spec.persistent_volume_claim_retention_policy or StatefulSetPersistentVolumeClaimRetentionPolicy(),
         when_deleted="Retain",

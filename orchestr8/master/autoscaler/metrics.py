@@ -84,6 +84,8 @@ def propose_replicas(
     """
     source, container = metric.resource or metric.container_resource, ""
     assert source is not None  # other metrics are adapters'
+    if source.name not in ("cpu", "memory"):
+        return MetricProposal(problem=f"no metrics known of {source.name}: nodes measure cpu and memory")
     if metric.container_resource is not None:
         container = metric.container_resource.container
     live = [pod for pod in pods if pod.metadata.deletion_timestamp is None and pod.status.phase != "Failed"]

@@ -25,6 +25,7 @@ from orchestr8.api.storage.volume import (
     VolumeNodeAffinity,
     class_of,
 )
+from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.clock import to_seconds
 from orchestr8.master import volume_matching as rules
@@ -190,8 +191,7 @@ class _Binder:
         if not rules.is_local(chosen) or chosen is None:
             self._note(claim, *_nothing(claim, chosen))
             return claim
-        if claim.spec.selector is not None:
-            message = "a claim with a selector can only have an existing volume"
+        if message := _why_no_folder(claim):
             self._note(claim, "Warning", "ProvisioningFailed", message)
             return claim
         return self._provisioned(claim, chosen, node)
@@ -289,10 +289,19 @@ def _nothing(claim: PersistentVolumeClaim, chosen: StorageClass | None) -> tuple
     return "Warning", "ProvisioningFailed", "no existing volume fits, and the class makes none"
 
 
+def _why_no_folder(claim: PersistentVolumeClaim) -> str:
+    """Return why an empty folder is not what the claim asks for, or ""."""
+    if claim.spec.selector is not None:
+        return "a claim with a selector can only have an existing volume"
+    return next((f"{cause.field}: {cause.message}" for cause in find_unsupported(claim)[1]), "")
+
+
 def _unlike(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:
     """Return why the volume that a claim names is not what it asks for, or ""."""
     if (class_of(volume) or "") != (class_of(claim) or ""):
         return "storageClassName does not match"
+    if (volume.spec.volume_mode or "Filesystem") != (claim.spec.volume_mode or "Filesystem"):
+        return "incompatible volumeMode"
     if not set(claim.spec.access_modes) <= set(volume.spec.access_modes):
         return "incompatible accessMode"
     if rules.capacity_bytes(volume) < rules.requested_bytes(claim):

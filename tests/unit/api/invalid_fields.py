@@ -176,7 +176,6 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Pod", "spec.dnsPolicy", "None", "spec.dnsConfig.nameservers", "at least one nameserver"),
     ("Pod", "spec.dnsConfig", {"searches": ["a\nnameserver 10.0.0.9"]}, "spec.dnsConfig.searches[0]", "RFC 1123"),
     ("Pod", "spec.dnsConfig", {"nameservers": ["fd00::1%\na"]}, "spec.dnsConfig.nameservers[0]", "valid IP address"),
-    ("Pod", "spec.dnsConfig", {"options": [{"name": "a b"}]}, "spec.dnsConfig.options[0].name", "without spaces"),
     ("Pod", "spec.dnsConfig", {"options": [{"value": "a"}]}, "spec.dnsConfig.options[0].name", "Required"),
     ("Pod", "spec.hostAliases", [{"ip": "x"}], "spec.hostAliases[0].ip", "valid IP address"),
     ("Pod", "spec.ephemeralContainers", [{"name": "d"}], "spec.ephemeralContainers", "cannot be set on create"),

@@ -104,7 +104,7 @@ def test_defaults(kind: str, fields: dict[str, Any], expected: dict[str, Any]) -
         (HPA, "spec.metrics[0].type", "Guess", "spec.metrics[0].type", "Unsupported value"),
         (HPA, "spec.metrics[0].pods", OF_PODS, "spec.metrics[0].pods", "must not be set for type Resource"),
         (HPA, "spec.metrics[0]", {"type": "Pods"}, "spec.metrics[0].pods", "must be set for type Pods"),
-        (HPA, f"{CPU}.name", "gpu", f"{CPU}.name", "Unsupported value"),
+        (HPA, f"{CPU}.name", "", f"{CPU}.name", "Required value"),
         (
             HPA,
             f"{CPU}.target",

@@ -1,4 +1,4 @@
-"""A field that is known and not run is named in a warning or refused, never passed over."""
+"""A field that is known and not run is named as without effect or as an obstacle, never passed over."""
 
 from __future__ import annotations
 
@@ -115,7 +115,11 @@ def test_every_rule_names_a_field_that_exists() -> None:
     ("kind", "spec", "path"),
     [
         ("PersistentVolumeClaim", {"volumeMode": "Block"}, "spec.volumeMode"),
-        ("PersistentVolumeClaim", {"dataSource": {"kind": "VolumeSnapshot", "name": "s"}}, "spec.dataSource"),
+        (
+            "PersistentVolumeClaim",
+            {"dataSourceRef": {"kind": "A", "name": "s", "namespace": "n"}},
+            "spec.dataSourceRef",
+        ),
         ("PersistentVolume", {"volumeMode": "Block"}, "spec.volumeMode"),
         ("PersistentVolume", {"persistentVolumeReclaimPolicy": "Recycle"}, "spec.persistentVolumeReclaimPolicy"),
         ("PersistentVolume", {"csi": {"driver": "d"}}, "spec.csi"),

@@ -5,8 +5,7 @@ every error names its field. The server's own fields (uid, creationTimestamp, ge
 here, never by clients.
 
 ``spec`` and ``status`` have one writer each: a create or update of the object drops its status; a status update drops
-everything else, except annotations of built-in kinds. A field that Kubernetes knows and that has no effect here causes
-a warning, or is refused where ignoring it would be unsafe.
+everything else, except annotations of built-in kinds.
 Source: Kubernetes API conventions, "Metadata", "Spec and Status".
 """
 
@@ -21,16 +20,17 @@ import msgspec
 from orchestr8.api import codec, validation
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import CustomObject, with_status
 from orchestr8.api.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import DEFAULT_CLASS, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import StorageClass, class_of
-from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stored_templates import keep_stored_templates
@@ -51,11 +51,11 @@ from orchestr8.master.apiserver.admission.preconditions import (
 from orchestr8.master.apiserver.admission.size_limit import too_large
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
 from orchestr8.master.controllers import service_addresses
 from orchestr8.master.volume_matching import default_class
 from orchestr8.store.view import View
 
-_Findings = tuple[tuple[str, ...], tuple[Cause, ...]]  # warnings and errors
 _GENERATE_NAME_CHARS = 58  # with the suffix, a name has 63
 
 
@@ -88,7 +88,13 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
     if target.kind.subresource("status") is not None and not isinstance(obj, Node):  # a node sends its own status
         obj = with_status(obj, None if isinstance(obj, CustomObject) else type(obj.status)())
     obj = apply_defaults(_fill_from_cluster(with_requester(obj, context.identity), view))
-    if isinstance(obj, Pod):
+    if isinstance(target.kind, CustomKind) and _has_default_status(target.kind):
+        obj = fit_to_schema(target.kind, obj)
+    elif isinstance(obj, PersistentVolume):
+        status = msgspec.structs.replace(obj.status, last_phase_transition_time=to_seconds(context.now))
+        obj = with_status(obj, status)
+    elif isinstance(obj, Pod):
+        obj = msgspec.structs.replace(obj, spec=spec_with_annotated_profiles(obj))
         obj = pod_admission.apply_admission(obj, view, context.eviction_seconds)
     return obj
 
@@ -97,14 +103,13 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     """Check a prepared object and return what a create stores. Raises Forbidden and Invalid."""
     size_bytes = codec.size(obj)
 
-    def check_fields() -> _Findings:
-        warnings, refusals = find_unsupported(obj)
-        return warnings, (*validation.validate_create(obj), *refusals, *too_large(obj, size_bytes))
+    def check_fields() -> tuple[Cause, ...]:
+        return (*validation.validate_create(obj), *too_large(obj, size_bytes))
 
-    warnings, causes = await run_in_thread_if_large(size_bytes, check_fields)
+    causes = await run_in_thread_if_large(size_bytes, check_fields)
     raise_invalid(target, obj.metadata.name, causes)
     request = AdmissionRequest("CREATE", target, None, obj, view, context)
-    warnings += check(request)
+    warnings = check(request)
     await check_no_escalation(request)
     if isinstance(obj, Service):
         obj = service_addresses.allocate(obj, view, context.current_ranges(view))
@@ -140,18 +145,21 @@ async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, c
     if new == old:
         return Admitted(old)
     size_bytes = codec.size(new)
-    warnings, causes = await run_in_thread_if_large(
-        size_bytes, partial(_check_changed, target.subresource, old, new, size_bytes)
-    )
+    causes = await run_in_thread_if_large(size_bytes, partial(_check_changed, target.subresource, old, new, size_bytes))
     raise_invalid(target, target.name, causes)
     request = AdmissionRequest("UPDATE", target, old, new, view, context)
-    warnings += check(request)
+    warnings = check(request)
     await check_no_escalation(request)
     if isinstance(new, Service) and not target.subresource:
         new = service_addresses.allocate(new, view, context.current_ranges(view))
     if old.metadata.generation is not None and _generation_content(target, new) != _generation_content(target, old):
         new = with_metadata(new, generation=old.metadata.generation + 1)
     return Admitted(new, warnings)
+
+
+def _has_default_status(kind: CustomKind) -> bool:
+    status = kind.schema.properties.get("status")
+    return status is not None and status.default is not None
 
 
 def _with_stored_decision(old: CertificateSigningRequest, new: CertificateSigningRequest) -> CertificateSigningRequest:
@@ -161,19 +169,14 @@ def _with_stored_decision(old: CertificateSigningRequest, new: CertificateSignin
     return msgspec.structs.replace(new, status=msgspec.structs.replace(new.status, conditions=conditions))
 
 
-def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> _Findings:
-    warnings: tuple[str, ...] = ()
-    refusals: tuple[Cause, ...] = ()
-    # The stored object has been checked when it was written.
-    if subresource in ("", "ephemeralcontainers") and _spec(new) != _spec(old):
-        warnings, refusals = find_unsupported(new)
+def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> tuple[Cause, ...]:
     if subresource == "ephemeralcontainers":
         causes = validation.validate_ephemeral_containers(old, new)
     elif subresource == "resize":
         causes = validation.validate_resize(old, new)
     else:
         causes = validation.validate_update(old, new)
-    return warnings, (*causes, *refusals, *too_large(new, size_bytes))
+    return (*causes, *too_large(new, size_bytes))
 
 
 def _generation_content(target: ResourceTarget, obj: Any) -> Any:

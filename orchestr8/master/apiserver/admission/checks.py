@@ -32,6 +32,7 @@ from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.admission.trust import check_trust
+from orchestr8.master.apiserver.admission.unsupported import check_unsupported
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -245,6 +246,7 @@ def _pod_problems(spec: PodSpec, reserved: HostReservations) -> Iterator[tuple[s
 
 
 CHECKS: tuple[Check, ...] = (
+    check_unsupported,
     _warn_of_typos,
     _check_classes,
     _check_pod_security,

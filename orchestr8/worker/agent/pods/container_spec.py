@@ -16,7 +16,8 @@ from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.quantity import is_extended
-from orchestr8.worker.agent.environment import expand_all
+from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.worker.agent.environment import ConfigMissing, expand_all
 from orchestr8.worker.agent.pods.security_context import NodeSecurity, rights
 from orchestr8.worker.runtime.base import ContainerSpec, Mount
 from orchestr8.worker.runtime.isolation import ResourceLimits
@@ -46,11 +47,12 @@ def container_spec(
     devices: Sequence[str] = (),
     labels: Mapping[str, str] | None = None,
 ) -> ContainerSpec:
-    """Return what the runtime is asked for. Raises ConfigMissing for rights that cannot be had.
+    """Return what the runtime is asked for. Raises ConfigMissing for rights or features that cannot be had.
 
     ``image_user``, ``ground``: see security_context.py. ``nodes``: the bounds of every container.
     ``process_namespace``: the id of the container whose processes it sees.
     """
+    _check_supported(pod, container)
     return ContainerSpec(
         name=container.name,
         attempt=attempt,
@@ -74,6 +76,16 @@ def container_spec(
         devices=tuple(devices),
         labels=labels or {},
     )
+
+
+def _check_supported(pod: Pod, container: Container) -> None:
+    """Raise ConfigMissing if the pod has a field that must not be ignored. One of an ephemeral container stops that
+    container only."""
+    debugging = enumerate(pod.spec.ephemeral_containers)
+    others = tuple(f"spec.ephemeralContainers[{index}]" for index, each in debugging if each.name != container.name)
+    for cause in find_unsupported(pod)[1]:
+        if not cause.field.startswith(others):
+            raise ConfigMissing(f"{cause.field}: {cause.message}")
 
 
 def devices_of(container: Container) -> dict[str, int]:

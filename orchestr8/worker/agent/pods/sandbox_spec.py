@@ -127,8 +127,7 @@ def resolv_conf(pod: Pod, node_resolv_conf: str, dns: ClusterDns) -> bytes:
 
 
 def _words(texts: Iterable[str]) -> list[str]:
-    """Return the texts that are one word and so fit on a line of these files. The API refuses others today, but a
-    stored pod may have them."""
+    """Return the texts that are one word and so fit on a line of these files."""
     return [text for text in texts if not syntax.word(text)]
 
 

@@ -155,13 +155,6 @@ async def test_every_broken_rule_is_one_cause(api: Api) -> None:
     assert [answer.value["details"][field] for field in ("kind", "group", "name")] == ["Deployment", "apps", "web"]
 
 
-async def test_fields_that_are_not_run_are_named_or_refused(api: Api) -> None:
-    warned = await api.call("POST", PODS, pod(schedulingGroup={"podGroupName": "a"}))
-    assert warned.status == 201 and "spec.schedulingGroup" in warned.warnings[0]
-    refused = await api.call("POST", PODS, pod("q", volumes=[{"name": "v", "cephfs": {"monitors": ["10.0.0.9"]}}]))
-    assert refused.status == 422 and "spec.volumes[0].cephfs" in refused.value["message"]
-
-
 @pytest.mark.conformance("Sysctls, reject invalid sysctls")
 async def test_kernel_parameters_with_impossible_names_are_refused(api: Api) -> None:
     names = ("foo-", "bar..")

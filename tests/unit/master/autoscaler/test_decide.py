@@ -118,6 +118,7 @@ class Cluster(World):
         ((1.0, 1.0), [resource(averageValue="400m")], 5),
         ((1.0, 1.0), [resource(container="web")], 4),
         ((0.5, 0.5), [resource("memory", averageUtilization=25)], 4),
+        ((0.5, 0.5), [resource("ephemeral-storage", averageValue="25Mi")], 2),  # nobody measures it
         ((0.5, 0.5), [resource(), resource("memory", averageUtilization=10)], 6),  # the highest counts; four a time
         ((0.1, 0.1), [resource("memory", averageValue="25Mi"), resource()], 4),
     ],

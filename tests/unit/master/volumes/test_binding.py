@@ -7,9 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
+from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.claim import PersistentVolumeClaim, VolumeResourceRequirements
+from orchestr8.api.storage.claim import PersistentVolumeClaim, TypedLocalObjectReference, VolumeResourceRequirements
 from orchestr8.api.storage.volume import OLD_CLASS, PersistentVolume, StorageClass
 from orchestr8.master.controllers import volume_binding
 from orchestr8.master.controllers.cluster_defaults import LocalStorageClass
@@ -179,6 +180,13 @@ def _ask(made: World, size: str) -> None:
     made.change(stored_claim, spec={"resources": VolumeResourceRequirements(requests={"storage": size})})
 
 
+SNAPSHOT = TypedLocalObjectReference(api_group="snapshot.storage.k8s.io", kind="VolumeSnapshot", name="s")
+
+
+def asking(**fields: Any) -> PersistentVolumeClaim:
+    return change(claim(), spec=change(claim().spec, **fields))
+
+
 @pytest.mark.parametrize(
     ("objects", "reason"),
     [
@@ -186,6 +194,9 @@ def _ask(made: World, size: str) -> None:
         ([claim(of="absent")], "ProvisioningFailed"),
         ([claim(of="theirs"), StorageClass(metadata=local_class("theirs").metadata, provisioner="a.b/c")], "External"),
         ([claim(volume="absent")], "FailedBinding"),
+        ([asking(volume_mode="Block"), local_class(mode="Immediate"), node("w1")], "ProvisioningFailed"),
+        ([asking(data_source=SNAPSHOT), local_class(mode="Immediate"), node("w1")], "ProvisioningFailed"),
+        ([asking(volume_mode="Block", volume_name="one"), volume("one", of="local")], "VolumeMismatch"),
         ([claim(volume="fast", of=""), volume("fast", of="fast")], "VolumeMismatch"),
     ],
 )

@@ -15,7 +15,10 @@ from orchestr8.api.pods.pod import (
     NodeSelectorRequirement,
     NodeSelectorTerm,
     Pod,
+    PodOS,
+    PodSecurityContext,
     ResourceRequirements,
+    Sysctl,
 )
 from orchestr8.worker.agent.pods.allocation import refusal
 from tests.unit.worker.agent.world import container, pod, world
@@ -34,6 +37,10 @@ def listening(name: str, port: int, **fields: str) -> Pod:
     return pod(name, containers=(container(ports=ports),))
 
 
+def tuning(sysctl: str) -> Pod:
+    return pod(security_context=PodSecurityContext(sysctls=(Sysctl(name=sysctl, value="1"),)))
+
+
 def needing(operator: str, *values: str) -> Affinity:
     term = NodeSelectorTerm(match_expressions=(NodeSelectorRequirement(key="disk", operator=operator, values=values),))
     selector = NodeSelector(node_selector_terms=(term,))
@@ -43,6 +50,10 @@ def needing(operator: str, *values: str) -> Affinity:
 @pytest.mark.parametrize(
     ("new", "others", "reason"),
     [
+        (pod(os=PodOS(name="windows")), [], "PodOSNotSupported"),
+        (pod(os=PodOS(name="linux")), [], ""),
+        (tuning("net.core.somaxconn"), [], "SysctlForbidden"),
+        (tuning("net/ipv4/tcp_syncookies"), [], ""),
         (asking(cpu="2"), [asking(cpu="2")], ""),
         (asking(cpu="2"), [asking(cpu="2001m")], "OutOfcpu"),
         (asking(memory="5Gi"), [asking(memory="4Gi")], "OutOfmemory"),

@@ -1,0 +1,35 @@
+"""Tell the client of fields that are not carried out (api/unsupported_fields.py).
+
+Kubernetes' API takes them, and its nodes refuse what they cannot do. So they cause warnings here. Those that keep an
+object from working are refused in a hardened cluster, and while the version before this one takes part: it relies on
+the API's refusal, and would run a pod without its isolation or give an empty folder for a snapshot.
+"""
+
+from __future__ import annotations
+
+from orchestr8.api import kinds
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.security_settings import HARDENED
+from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.master import settings
+from orchestr8.master.apiserver.admission.context import AdmissionRequest
+from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.store.view import View
+
+_TRUSTING_VERSION = "v0.1.0"
+
+
+def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
+    """Return a warning for each such field of a new or changed spec. Raises Invalid."""
+    if not request.spec_changed or request.target.subresource not in ("", "ephemeralcontainers"):
+        return ()
+    warnings, obstacles = find_unsupported(request.new)
+    if obstacles and _must_refuse(request.view):
+        raise_invalid(request.target, request.name, obstacles)
+    return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in obstacles))
+
+
+def _must_refuse(view: View) -> bool:
+    versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
+    is_hardened = settings.cluster_settings(view).spec.security.defaults == HARDENED
+    return is_hardened or view.level < kinds.LEVEL or _TRUSTING_VERSION in versions

@@ -1,0 +1,38 @@
+"""Test that definitions of custom kinds, and their objects, get the answers of Kubernetes' own server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.cluster.api import until
+from tests.kubernetes.yardstick import Yardstick, unknown_differences
+from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
+
+KIND = "CustomResourceDefinition"
+
+
+def with_fields(**fields: Any) -> dict[str, Any]:
+    return definition(version(spec={"type": "object", "properties": fields}))
+
+
+async def test_unknown_formats_are_named(both: Yardstick) -> None:
+    texts = {name: {"type": "string", "format": name} for name in ("binary", "date-time", "int64", "uuid4")}
+    body = with_fields(**texts, count={"type": "integer", "format": "int32"})
+    theirs, ours = await both.ask("POST", f"{DEFINITIONS}?dryRun=All", body)
+    assert len(theirs.warnings) == 2 and not unknown_differences(KIND, theirs, ours)
+
+
+async def test_a_new_object_has_the_default_of_its_status(both: Yardstick) -> None:
+    either = {"type": "string", "x-kubernetes-int-or-string": True}
+    only = version(spec={"type": "object", "properties": {"port": either}}, subresources={"status": {}})
+    only["schema"]["openAPIV3Schema"]["properties"]["status"]["default"] = {"phase": "Waiting"}
+    body, path = definition(only, plural="doors", kind="Door"), f"/apis/{GROUP}/v1/namespaces/default/doors"
+    door = {"apiVersion": f"{GROUP}/v1", "kind": "Door", "metadata": {"name": "a"}, "spec": {"port": 80}}
+    assert both.kubernetes.ask("POST", DEFINITIONS, body).is_success
+    try:
+        until("the kind is served", lambda: both.kubernetes.ask("GET", path), holds=lambda answer: answer.is_success)
+        await define(both.api, body)
+        theirs, ours = await both.ask("POST", path, {**door, "status": {"phase": "Open"}})
+    finally:
+        both.kubernetes.ask("DELETE", f"{DEFINITIONS}/doors.{GROUP}")
+    assert theirs.value["status"] == {"phase": "Waiting"} and not unknown_differences("Door", theirs, ours)

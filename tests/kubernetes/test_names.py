@@ -1,0 +1,21 @@
+"""Test that names which Kubernetes takes for a kind are taken here, with the same warnings."""
+
+from __future__ import annotations
+
+from orchestr8.api import kinds
+from tests.kubernetes.test_odd_objects import KINDS
+from tests.kubernetes.yardstick import Yardstick, collection_path, unknown_differences
+from tests.unit.master.apiserver.test_every_kind import example
+
+NAMES = ("system:Node_a b", "a.b", "1a", "a" * 64, f"a.{'b' * 62}", "a" * 254)
+
+
+async def test_every_kind_takes_the_names_that_it_takes_in_kubernetes(both: Yardstick) -> None:
+    differences = []
+    for kind in (*KINDS, "CertificateSigningRequest"):
+        path = f"{collection_path(kinds.by_name(kind))}?dryRun=All"
+        for name in NAMES:
+            theirs, ours = await both.ask("POST", path, {**example(kind), "metadata": {"name": name}})
+            if theirs.is_success:
+                differences += unknown_differences(kind, theirs, ours)
+    assert not differences, "\n".join(differences)

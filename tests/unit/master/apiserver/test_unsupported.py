@@ -1,0 +1,36 @@
+"""Test that fields which are not carried out are named, and when they are refused."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.api import codec
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import PODS, pod
+
+CEPH = pod(volumes=[{"name": "v", "cephfs": {"monitors": ["10.0.0.9"]}}])
+
+
+def node(version: str) -> Any:
+    status = {"nodeInfo": {"kubeletVersion": version}}
+    return codec.from_builtins("Node", {"metadata": {"name": "w1"}, "status": status})
+
+
+async def test_they_are_taken_and_named(api: Api) -> None:
+    api.store.put(node("v0.1.1"))
+    warned = await api.call("POST", PODS, pod("grouped", schedulingGroup={"podGroupName": "a"}))
+    assert warned.status == 201 and "spec.schedulingGroup has no effect" in warned.warnings[0]
+    warned = await api.call("POST", PODS, CEPH)
+    assert warned.status == 201 and "spec.volumes[0].cephfs: not supported by orchestr8" in warned.warnings[0]
+
+
+HARDENED = {"metadata": {"name": "cluster"}, "spec": {"security": {"defaults": "hardened"}}}
+
+
+@pytest.mark.parametrize("stored", [node("v0.1.0"), codec.from_builtins("ClusterSettings", HARDENED)])
+async def test_what_cannot_work_is_refused_beside_an_older_node_and_when_hardened(api: Api, stored: Any) -> None:
+    api.store.put(stored)
+    refused = await api.call("POST", PODS, CEPH)
+    assert refused.status == 422 and "spec.volumes[0].cephfs" in refused.value["message"]
