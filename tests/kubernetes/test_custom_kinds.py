@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.cluster.api import until
-from tests.kubernetes.yardstick import Yardstick, unknown_differences
+from tests.kubernetes.yardstick import Kubernetes, Yardstick, unknown_differences
 from tests.unit.master.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
 
 KIND = "CustomResourceDefinition"
@@ -13,6 +13,13 @@ KIND = "CustomResourceDefinition"
 
 def with_fields(**fields: Any) -> dict[str, Any]:
     return definition(version(spec={"type": "object", "properties": fields}))
+
+
+def _is_served(kubernetes: Kubernetes, path: str) -> bool:
+    try:
+        return kubernetes.ask("GET", path).is_success
+    except ValueError:  # an unknown group is answered in plain text
+        return False
 
 
 async def test_unknown_formats_are_named(both: Yardstick) -> None:
@@ -30,7 +37,7 @@ async def test_a_new_object_has_the_default_of_its_status(both: Yardstick) -> No
     door = {"apiVersion": f"{GROUP}/v1", "kind": "Door", "metadata": {"name": "a"}, "spec": {"port": 80}}
     assert both.kubernetes.ask("POST", DEFINITIONS, body).is_success
     try:
-        until("the kind is served", lambda: both.kubernetes.ask("GET", path), holds=lambda answer: answer.is_success)
+        until("the kind is served", lambda: _is_served(both.kubernetes, path), holds=bool)
         await define(both.api, body)
         theirs, ours = await both.ask("POST", path, {**door, "status": {"phase": "Open"}})
     finally:
