@@ -5,7 +5,7 @@ every error names its field. The server's own fields (uid, creationTimestamp, ge
 here, never by clients.
 
 ``spec`` and ``status`` have one writer each: a create or update of the object drops its status; a status update drops
-everything else, except annotations of built-in kinds.
+everything else, except what status_updates.py lets through.
 Source: Kubernetes API conventions, "Metadata", "Spec and Status".
 """
 
@@ -49,6 +49,7 @@ from orchestr8.master.apiserver.admission.preconditions import (
     with_request_namespace,
 )
 from orchestr8.master.apiserver.admission.size_limit import too_large
+from orchestr8.master.apiserver.admission.status_updates import with_metadata_of_status_update
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
@@ -125,8 +126,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
     check_preconditions(target, old, new)
     raise_invalid(target, target.name, too_large(new, codec.size(new)))
     if target.subresource == "status":
-        if not isinstance(old, CustomObject):
-            old = with_metadata(old, annotations=new.metadata.annotations)
+        old = with_metadata_of_status_update(old, new)
         if isinstance(old, CertificateSigningRequest):
             new = _with_stored_decision(old, new)
         return with_status(old, new.status)

@@ -157,6 +157,8 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
     Source: Kubernetes, "Admission Control" (NodeRestriction).
     """
     node, new = requesting_node(request.context.identity), request.new
+    if node and isinstance(new, Pod) and request.old is not None and new.metadata.labels != request.old.metadata.labels:
+        raise Forbidden(f'pods "{request.name}" is forbidden: node "{node}" cannot update labels through pod status')
     if not node or not isinstance(new, Node | Lease):
         return ()
     prefix = f'{request.target.resource} "{request.name}" is forbidden: node "{node}" '

@@ -1,0 +1,61 @@
+"""Test that a write to /status changes labels and annotations of the same kinds as in Kubernetes."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api.kinds import by_name
+from orchestr8.master.apiserver.messages import ClientCertificate
+from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import PODS, pod
+from tests.unit.master.apiserver.test_every_kind import example
+
+conformance, param = pytest.mark.conformance, pytest.param
+MARKED = {"metadata": {"labels": {"by-status": "yes"}, "annotations": {"by-status": "yes"}}}
+NAMES = {"APIService": "v1.by-status.example.com", "CustomResourceDefinition": "bystatus.example.com"}
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        *("APIService", "CertificateSigningRequest", "CustomResourceDefinition", "DaemonSet", "Deployment"),
+        *("FlowSchema", "HorizontalPodAutoscaler", "Namespace", "Node", "PersistentVolume", "PersistentVolumeClaim"),
+        *("PodDisruptionBudget", "PriorityLevelConfiguration", "ReplicaSet", "ReplicationController", "ResourceClaim"),
+        *("ServiceCIDR", "StatefulSet", "ValidatingAdmissionPolicy", "VolumeAttachment"),
+        param("CronJob", marks=conformance("CronJob API Operations")),
+        param("Ingress", marks=conformance("Ingress API")),
+        param("Job", marks=conformance("Jobs, apply changes to status")),
+        param("Pod", marks=conformance("Pods, patching status")),
+        param("ResourceQuota", marks=conformance("ResourceQuota, apply changes to a ResourceQuota status")),
+        param("Service", marks=conformance("Service, complete ServiceStatus lifecycle")),
+    ],
+)
+async def test_labels_and_annotations_are_taken_or_left(both: Yardstick, kind: str) -> None:
+    name, path = NAMES.get(kind, "by-status"), collection_path(by_name(kind))
+    body = example(kind, name)
+    if kind in NAMES:
+        body["spec"] |= {"group": name.partition(".")[2]} | ({"version": "v1"} if kind == "APIService" else {})
+    if kind == "APIService":
+        body["spec"] = {
+            key: body["spec"][key] for key in ("group", "version", "groupPriorityMinimum", "versionPriority")
+        }
+    both.kubernetes.ask("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
+    assert [each.value.get("message") for each in await both.ask("POST", path, body)] == [None, None]
+    try:
+        theirs, ours = (
+            {part: answer.value["metadata"].get(part, {}).get("by-status") for part in MARKED["metadata"]}
+            for answer in await both.ask("PATCH", f"{path}/{name}/status", MARKED, MERGE)
+        )
+    finally:
+        both.kubernetes.ask("DELETE", f"{path}/{name}")
+    assert ours == theirs
+
+
+async def test_a_node_cannot_label_its_pods_through_their_status() -> None:
+    api, node = Api(), ClientCertificate("system:node:w1", ("system:nodes",))
+    await api.made("POST", PODS, pod("web", nodeName="w1"))
+    path = f"{PODS}/web/status"
+    assert (await api.call("PATCH", path, {"status": {"message": "mine"}}, who=node, content_type=MERGE)).status == 200
+    refused = await api.call("PATCH", path, MARKED, who=node, content_type=MERGE)
+    assert refused.status == 403 and "cannot update labels through pod status" in refused.value["message"]
