@@ -64,6 +64,7 @@ def satisfies(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
         and spec.claim_ref is None
         and (class_of(volume) or "") == (class_of(claim) or "")
         and (spec.volume_mode or "Filesystem") == (requested.volume_mode or "Filesystem")
+        and (spec.volume_attributes_class_name or "") == (requested.volume_attributes_class_name or "")
         and set(requested.access_modes) <= set(spec.access_modes)
         and capacity_bytes(volume) >= requested_bytes(claim)
         and (requested.selector is None or selectors.from_object(requested.selector).matches(volume.metadata.labels))

@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-import json
-import re
-import subprocess
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import trio
-import yaml
 
-from orchestr8.api import kinds
-from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
-from orchestr8.api.fields import change
-from tests.cluster.api import Api, until
-from tests.kubernetes.server import PROGRAM, Server
-from tests.unit.master.scheduler.cluster import node
+from tests.cluster.api import Api
+from tests.kubernetes.scheduler import NODE, Get, kube_scheduler, of_case, ours, reason, theirs
+from tests.kubernetes.server import Server
 from tests.unit.master.scheduler.devices import (
     Manifest,
     claim,
@@ -27,11 +19,9 @@ from tests.unit.master.scheduler.devices import (
     exactly,
     resource_slice,
     selectors,
-    stored,
 )
-from tests.unit.master.scheduler.test_loop import scheduler
 
-SPACE, NODE, DRIVER, SHARED = "device-allocation", "with-devices", "cards.CASE.example", "shelves.CASE.example"
+SPACE, DRIVER, SHARED = "device-allocation", "cards.CASE.example", "shelves.CASE.example"
 RACK = {"key": "rack", "operator": "In", "values": ["one"]}
 OWN = f'device.attributes["{DRIVER}"]'
 BIG, SMALL = f'{OWN}.model == "big"', f'{OWN}.model == "small"'
@@ -117,114 +107,45 @@ CASES: dict[str, list[list[Manifest]]] = {
 }
 
 
-def of_case(case: str, written: list[Manifest]) -> list[Manifest]:
-    """Return the objects with drivers of the case's own, so that cases take nothing from each other."""
-    return json.loads(json.dumps(written).replace("CASE", case))
+def pods_and_claims(case: str) -> tuple[list[Manifest], list[Manifest]]:
+    pods, claims = [], []
+    for number, of_pod in enumerate(CASES[case]):
+        own = [claim(f"{case}-{number}-{index}", namespace=SPACE, **each) for index, each in enumerate(of_pod)]
+        pods.append(claiming_pod(f"{case}-{number}", *(each["metadata"]["name"] for each in own), namespace=SPACE))
+        claims += own
+    return pods, claims
 
 
-def path(written: Manifest) -> str:
-    root = "/api/v1" if written["apiVersion"] == "v1" else f"/apis/{written['apiVersion']}"
-    space = f"/namespaces/{SPACE}" if "namespace" in written["metadata"] else ""
-    return f"{root}{space}/{kinds.by_name(written['kind']).plural}"
+def objects(case: str) -> list[Manifest]:
+    return of_case(case, [*CLUSTER, *pods_and_claims(case)[1]])
+
+
+def outcome(get: Get, pod: Manifest) -> Any:
+    """Return what the scheduler has written into the pod's claims, or its reason."""
+    now = get(pod)
+    if not now["spec"].get("nodeName"):
+        return reason(now)
+    claims = (get(claim(each["resourceClaimName"], namespace=SPACE)) for each in pod["spec"]["resourceClaims"])
+    return [
+        {
+            "finalizers": each["metadata"]["finalizers"],
+            "allocation": {"devices": {}, **each["status"]["allocation"]},
+            "users": [{**user, "uid": user["uid"] == now["metadata"]["uid"]} for user in each["status"]["reservedFor"]],
+        }
+        for each in claims
+    ]
 
 
 @pytest.fixture(scope="module")
-def kubernetes(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
-    """Kubernetes' API server with the node and its devices, and its scheduler for the pods that name it."""
-    api, folder = kubernetes_server.api(), tmp_path_factory.mktemp("scheduler")
-    space = {"name": SPACE, "labels": {"resource.kubernetes.io/admin-access": "true"}}
-    api.request("POST", "/api/v1/namespaces", {"metadata": space})
-    api.request("POST", f"/api/v1/namespaces/{SPACE}/serviceaccounts", {"metadata": {"name": "default"}})
-    its_node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": NODE, "labels": {"rack": "one"}}}
-    made = [{**its_node, "status": {"capacity": {"pods": "100"}}}]
-    for case in CASES:  # before the scheduler starts, which then knows all of them
-        made += of_case(case, CLUSTER) + [each for _, claims in objects(case) for each in claims]
-    for each in made:
-        api.request("POST", path(each), each, timeout_seconds=30)
-    config = {
-        "apiVersion": "kubescheduler.config.k8s.io/v1",
-        "kind": "KubeSchedulerConfiguration",
-        "clientConnection": {"kubeconfig": str(kubernetes_server.kubeconfig)},
-        "leaderElection": {"leaderElect": False},
-        "profiles": [{"schedulerName": SPACE}],
-    }
-    (folder / "config.yaml").write_text(yaml.safe_dump(config))
-    program = [str(PROGRAM.with_name("kube-scheduler")), "--secure-port=0", f"--config={folder}/config.yaml"]
-    with (
-        (folder / "log").open("wb") as log,
-        subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *program], stdout=log, stderr=log) as process,
-    ):
-        try:
-            yield api
-        finally:
-            process.kill()
-    for each in made:
-        if "namespace" not in each["metadata"]:
-            api.request("DELETE", f"{path(each)}/{each['metadata']['name']}", timeout_seconds=30)
-
-
-def outcome(get: Callable[[Manifest], Manifest], pod: Manifest, claims: list[Manifest]) -> Any:
-    """Return what the scheduler has written into the claims, or its reason without the counts of nodes, or None."""
-    now = get(pod)
-    if now["spec"].get("nodeName"):
-        return [
-            {
-                "finalizers": each["metadata"]["finalizers"],
-                "allocation": {"devices": {}, **each["status"]["allocation"]},
-                "users": [
-                    {**user, "uid": user["uid"] == now["metadata"]["uid"]} for user in each["status"]["reservedFor"]
-                ],
-            }
-            for each in map(get, claims)
-        ]
-    message = next((each["message"] for each in now["status"].get("conditions", ())), None)
-    return (
-        message
-        and re.split(
-            r"\.(?: |$)", re.sub(r'^0/1 nodes are available: (1 )?|^running "\w+" filter plugin: ', "", message)
-        )[0]
-    )
-
-
-def objects(case: str, **spec: Any) -> Iterator[tuple[Manifest, list[Manifest]]]:
-    for number, of_pod in enumerate(CASES[case]):
-        claims = [claim(f"{case}-{number}-{index}", namespace=SPACE, **each) for index, each in enumerate(of_pod)]
-        claims = of_case(case, claims)
-        names = (each["metadata"]["name"] for each in claims)
-        yield claiming_pod(f"{case}-{number}", *names, namespace=SPACE, **spec), claims
-
-
-def theirs(api: Api, case: str) -> list[Any]:
-    def get(written: Manifest) -> Manifest:
-        return api.get(f"{path(written)}/{written['metadata']['name']}")
-
-    outcomes = []
-    for pod, claims in objects(case, schedulerName=SPACE, tolerations=[{"operator": "Exists"}]):
-        api.request("POST", path(pod), pod, timeout_seconds=30)
-        outcomes.append(until("it decides", partial(outcome, get, pod, claims), holds=bool, seconds=60))
-    return outcomes
-
-
-async def ours(case: str) -> list[Any]:
-    its_node = node(NODE, labels={"rack": "one"})
-    its_node = change(its_node, status=change(its_node.status, declared_features=(CLAIMS_FEATURE,)))
-    async with scheduler(its_node, *map(stored, of_case(case, CLUSTER))) as store:
-
-        def get(written: Manifest) -> Manifest:
-            found = store.view().stored(written["kind"], SPACE, written["metadata"]["name"])
-            assert found is not None
-            return json.loads(found.json)
-
-        outcomes = []
-        for pod, claims in objects(case):
-            store.put(*map(stored, claims), stored(pod))
-            await trio.sleep(1)
-            outcomes.append(outcome(get, pod, claims))
-    return outcomes
+def beside(kubernetes_server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
+    made = [each for case in CASES for each in objects(case)]
+    with kube_scheduler(kubernetes_server, tmp_path_factory.mktemp("scheduler"), SPACE, made) as api:
+        yield api
 
 
 @pytest.mark.parametrize("case", CASES)
 async def test_claims_get_what_kube_scheduler_gives_them(
-    kubernetes: Api, case: str, autojump_clock: trio.abc.Clock
+    beside: Api, case: str, autojump_clock: trio.abc.Clock
 ) -> None:
-    assert await ours(case) == theirs(kubernetes, case)
+    pods, _ = pods_and_claims(case)
+    assert await ours(objects(case), pods, outcome) == theirs(beside, pods, outcome)

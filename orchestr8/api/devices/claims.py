@@ -11,6 +11,8 @@ from orchestr8.api.fields import ApiStruct, Int64, Quantity, Time, about, always
 from orchestr8.api.meta import Condition, Object, ObjectMeta
 from orchestr8.api.pods.placement import NodeSelector
 
+CLAIM_DEVICES_MAX = 32
+
 
 class CELDeviceSelector(ApiStruct, frozen=True, kw_only=True):
     """A CELDeviceSelector selects the devices for which an expression is true."""

@@ -20,9 +20,10 @@ from orchestr8.api.common_rules import (
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int32, Time, about, always, empty
 from orchestr8.api.kind import STATUS, Kind
-from orchestr8.api.meta import Object, ObjectMeta
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.storage.volume import PersistentVolumeSpec
 
+ATTRIBUTES_PROTECTION = "kubernetes.io/vac-protection"  # the finalizer that keeps a class while it is in use
 _MESSAGE_BYTES = 1_024
 _PARAMETERS = 512
 
@@ -103,6 +104,13 @@ def check_attachment_update(errors: FieldErrors, old: VolumeAttachment, new: Vol
     check_unchanged(errors, {"spec": (old.spec, new.spec)})
 
 
+def default_attributes(attributes: VolumeAttributesClass) -> VolumeAttributesClass:
+    meta = attributes.metadata
+    if meta.deletion_timestamp is not None or ATTRIBUTES_PROTECTION in meta.finalizers:
+        return attributes
+    return with_metadata(attributes, finalizers=(*meta.finalizers, ATTRIBUTES_PROTECTION))
+
+
 def check_attributes(errors: FieldErrors, attributes: VolumeAttributesClass) -> None:
     check_text(errors, "driverName", attributes.driver_name, syntax.qualified_name)
     check_count(errors, "parameters", attributes.parameters, _PARAMETERS)
@@ -158,6 +166,7 @@ KINDS: tuple[Kind, ...] = (
         level=2,
         short_names=("vac",),
         namespaced=False,
+        defaults=default_attributes,
         validate=check_attributes,
         validate_update=check_attributes_update,
         columns=(NAME, Column("DriverName", "Name of the driver."), AGE),

@@ -1,6 +1,6 @@
 """Define what CSI drivers say of themselves: CSIDriver, CSINode and CSIStorageCapacity.
 
-They are stored and served for the programs that read them; nodes call no driver.
+The scheduler reads them; nodes call no driver.
 Source: the Kubernetes API reference, storage.k8s.io/v1.
 """
 

@@ -21,6 +21,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS
 from orchestr8.master.scheduler.affinity.evaluator import AffinityEvaluator
 from orchestr8.master.scheduler.affinity.index import AffinityIndex, EffectiveConstraints
+from orchestr8.master.scheduler.csi import volume_limits
 from orchestr8.master.scheduler.devices.index import DEVICE_KINDS, DeviceIndex
 from orchestr8.master.scheduler.devices.pod_devices import PodDevices
 from orchestr8.master.scheduler.filters import STATIC_FILTERS
@@ -104,6 +105,7 @@ class SchedulerCache:
         self._in_order: list[NodeInfo] | None = None
         self._answers: dict[NodeRequirements, StaticScores] = {}
         self._volumes = VolumeIndex()
+        self._volume_limits: dict[str, dict[str, int | None]] = {}  # of the nodes that have CSI drivers
         self._devices = DeviceIndex()
         self._device_nodes: dict[str, Node] = {}  # those with devices of their own
         self._device_pods: dict[tuple[str, str], Pod] = {}  # those with ResourceClaims and without a node
@@ -145,6 +147,8 @@ class SchedulerCache:
             return self._put_storage(key, after)
         if key.kind in DEVICE_KINDS:
             return self._put_devices(key, after)
+        if key.kind == "CSINode":
+            return self._put_csi_node(key.name, after)
         if key.kind == "Namespace":
             return self._put_namespace(key.name, after)
         if key.kind == "Pod":
@@ -159,6 +163,8 @@ class SchedulerCache:
             self.put_node(obj)
         elif isinstance(obj, Namespace):
             self._put_namespace(obj.metadata.name, obj)
+        elif obj.kind == "CSINode":
+            self._put_csi_node(obj.metadata.name, obj)
         elif obj.kind in STORAGE_KINDS:
             self._put_storage(Key(obj.kind, obj.metadata.namespace, obj.metadata.name), obj)
         elif obj.kind in DEVICE_KINDS:
@@ -197,6 +203,8 @@ class SchedulerCache:
         hostname = node.metadata.labels.get(HOSTNAME_LABEL, node.metadata.name)
         promised_bytes = self._volumes.promised_bytes(node.metadata.name, hostname)
         new = node_info(node, promised_bytes, self._devices.claimed_counts(node))
+        if limits := self._volume_limits.get(new.name):
+            new = msgspec.structs.replace(new, volume_limits=limits)
         if node.status.devices:
             self._device_nodes[new.name] = node
         else:
@@ -271,6 +279,18 @@ class SchedulerCache:
         self._read_again(pods)
         return events
 
+    def _put_csi_node(self, name: str, csi_node: Object | None) -> ClusterEvent:
+        limits, node = volume_limits(csi_node), self._nodes.get(name)
+        if limits:
+            self._volume_limits[name] = limits
+        else:
+            self._volume_limits.pop(name, None)
+        if node is None or node.volume_limits == limits:
+            return ClusterEvent.NONE
+        self._nodes[name] = msgspec.structs.replace(node, volume_limits=limits)
+        self._in_order = None
+        return ClusterEvent.VOLUMES
+
     def _put_devices(self, key: Key, obj: Object | None) -> ClusterEvent:
         events = ClusterEvent.NONE
         for name in self._devices.apply(key, obj) & self._device_nodes.keys():
@@ -315,7 +335,7 @@ class SchedulerCache:
 
 def in_dependency_order(view: View) -> list[StoredObject]:
     """Return what the cache is built from: volumes and devices before their nodes and the pods that use them."""
-    kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "Namespace", "Node", "Pod")
+    kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "CSINode", "Namespace", "Node", "Pod")
     return [stored for kind in kinds for stored in view.stored_list(kind)]
 
 

@@ -24,6 +24,7 @@ from orchestr8.api.well_known import (
     PID_PRESSURE_TAINT,
     UNSCHEDULABLE_TAINT,
 )
+from orchestr8.master.scheduler.csi import NodeVolumeLimitsFilter
 from orchestr8.master.scheduler.devices.pod_devices import DeviceClaimsFilter
 from orchestr8.master.scheduler.framework import (
     ClusterEvent,
@@ -272,6 +273,7 @@ DYNAMIC_FILTERS: tuple[DynamicFilter, ...] = (
     NodeResourcesFilter(),
     HostPortsFilter(),
     VolumeCapacityFilter(),
+    NodeVolumeLimitsFilter(),
     DeviceClaimsFilter(),
 )
 

@@ -8,6 +8,7 @@ a value: adding a pod makes a new one.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Protocol
 from weakref import WeakValueDictionary
@@ -24,6 +25,7 @@ from orchestr8.api.pods.pod import (
     PreferredSchedulingTerm,
     Toleration,
 )
+from orchestr8.api.selectors import Selector
 from orchestr8.api.status import condition_status
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm
 from orchestr8.api.well_known import HOSTNAME_LABEL, ZONE_LABEL
@@ -36,6 +38,7 @@ SCHEDULER_NAMES = (None, "", "default-scheduler")
 # A pod that asks for nothing still takes something: scores (never filters) count at least this much for it.
 SCORED_CPU_MILLIS = 100
 SCORED_MEMORY_BYTES = 200 * 1024 * 1024
+CsiVolume = tuple[str, str]  # the driver, and what tells the volume from its others
 SchedulingOrder = tuple[int, bool, int, str, str]
 
 
@@ -45,23 +48,28 @@ class UnboundClaim(msgspec.Struct, frozen=True):
     ``existing_volumes``: for each free volume that would do, the terms of the nodes that reach it (None: every node).
     ``new_volume_bytes``: the size of a new one on the pod's node (0: none can be made), where ``topologies`` allow it.
     ``is_provisioned_externally``: another program makes one there, which takes nothing of the node's disk for volumes.
+    ``nodes_with_room``: where that program has room for it, if it tells.
     """
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
     new_volume_bytes: int = 0
     is_provisioned_externally: bool = False
     topologies: tuple[TopologySelectorTerm, ...] = ()
+    nodes_with_room: tuple[Selector, ...] | None = None
 
 
 class VolumeRequirements(msgspec.Struct, frozen=True):
     """Holds what a pod's claims require of a node.
 
     ``blockers``: why no node will do now. ``volume_node_terms``: for each volume, the terms of which one must match.
+    ``required_drivers``: those of ``csi_volumes`` that the node must have.
     """
 
     blockers: tuple[str, ...] = ()
     volume_node_terms: tuple[tuple[NodeSelectorTerm, ...], ...] = ()
     unbound_claims: tuple[UnboundClaim, ...] = ()
+    csi_volumes: tuple[CsiVolume, ...] = ()
+    required_drivers: tuple[str, ...] = ()
 
 
 NO_VOLUME_REQUIREMENTS = VolumeRequirements()
@@ -259,7 +267,7 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
 
     A changed node has a new ``NodeInfo``: its identity stands for its generation. ``is_unrestricted``: ready, not
     cordoned and without taints, as nearly all nodes are nearly always. ``disk_bytes``: what the disk has for volumes,
-    of which ``free_volume_bytes`` are not promised to any yet.
+    of which ``free_volume_bytes`` are not promised to any yet. ``volume_limits``: by CSI driver of the node.
     """
 
     name: str
@@ -279,6 +287,7 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
     disk_bytes: int = 0
     free_volume_bytes: int = 0
     runs_claims: bool = False
+    volume_limits: dict[str, int | None] = {}
 
 
 class NodeAllocation(msgspec.Struct, frozen=True):
@@ -297,6 +306,7 @@ class NodeAllocation(msgspec.Struct, frozen=True):
     ports: tuple[HostPort, ...] = ()
     owners: dict[str, int] = {}
     volume_bytes: int = 0
+    csi_volumes: tuple[CsiVolume, ...] = ()  # once for each pod that has it
 
     def plus(self, family: PodFamily) -> NodeAllocation:
         requests = family.requests
@@ -318,6 +328,9 @@ class NodeAllocation(msgspec.Struct, frozen=True):
             owners = {**owners, family.owner: owners.get(family.owner, 0) + sign}
             if not owners[family.owner]:
                 del owners[family.owner]
+        csi_volumes = self.csi_volumes
+        if own := family.requirements.volumes.csi_volumes:
+            csi_volumes = csi_volumes + own if sign > 0 else tuple((Counter(csi_volumes) - Counter(own)).elements())
         return NodeAllocation(
             self.cpu_millis + sign * requests.cpu_millis,
             self.memory_bytes + sign * requests.memory_bytes,
@@ -329,6 +342,7 @@ class NodeAllocation(msgspec.Struct, frozen=True):
             ports,
             owners,
             self.volume_bytes + sign * requests.volume_bytes,
+            csi_volumes,
         )
 
 

@@ -21,9 +21,11 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, TopologySelectorTerm, class_of
 from orchestr8.master import volume_matching as rules
+from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
 from orchestr8.master.scheduler.framework import ClusterEvent, FilterResult, free_storage_bytes, short_size
 from orchestr8.master.scheduler.info import (
     NO_VOLUME_REQUIREMENTS,
+    CsiVolume,
     NodeAllocation,
     NodeInfo,
     NodeRequirements,
@@ -33,7 +35,8 @@ from orchestr8.master.scheduler.info import (
 )
 from orchestr8.store.command import Key
 
-STORAGE_KINDS = ("StorageClass", "PersistentVolume", "PersistentVolumeClaim")
+STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")
+_NO_ROOM = "node(s) did not have enough free storage"
 _Name = tuple[str, str]  # namespace, name
 
 
@@ -44,6 +47,7 @@ class VolumeIndex:
         self._claims: dict[_Name, PersistentVolumeClaim] = {}
         self._volumes: dict[str, PersistentVolume] = {}
         self._classes: dict[str, StorageClass] = {}
+        self._csi = CsiIndex()
         self._pods: dict[_Name, Pod] = {}
         self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that name it
         self._on_disk: Counter[str] = Counter()  # hostname -> bytes of its volumes
@@ -101,7 +105,11 @@ class VolumeIndex:
                     unbound_claims.append(unbound_claim)
                 case tuple() as terms:
                     reach.append(terms)
-        return VolumeRequirements(tuple(holds), tuple(reach), tuple(unbound_claims))
+        csi_volumes = sorted({volume for use in uses if (volume := self._csi_volume(pod, use)) is not None})
+        required = dict.fromkeys(driver for driver, _ in csi_volumes if self._csi.must_be_on_node(driver))
+        return VolumeRequirements(
+            tuple(holds), tuple(reach), tuple(unbound_claims), tuple(csi_volumes), tuple(required)
+        )
 
     # -- one claim of one pod ---------------------------------------------------------------------------------
 
@@ -151,7 +159,21 @@ class VolumeIndex:
             new_volume_bytes=rules.requested_bytes(claim) if makes else 0,
             is_provisioned_externally=rules.has_external_provisioner(chosen),
             topologies=chosen.allowed_topologies if chosen is not None else (),
+            nodes_with_room=self._csi.nodes_with_room(chosen, rules.requested_bytes(claim)),
         )
+
+    def _csi_volume(self, pod: Pod, use: ClaimUse) -> CsiVolume | None:
+        """Return the volume of a CSI driver that the claim has, or may get."""
+        claim = self._claims.get((pod.metadata.namespace, use.claim))
+        if claim is None:
+            return None
+        if (volume := self._volumes.get(claim.spec.volume_name or "")) is not None:
+            source = volume.spec.csi
+            return (str(source.get("driver")), str(source.get("volumeHandle"))) if source else None
+        chosen = self._classes.get(class_of(claim) or "")
+        if chosen is None or not rules.has_external_provisioner(chosen):
+            return None
+        return (chosen.provisioner, f"for claim {pod.metadata.namespace}/{use.claim}")
 
     def _is_taken(self, claim: _Name, pod: Pod) -> bool:
         others = (self._pods[user] for user in self._users.get(claim, ()) if user != _name(pod))
@@ -177,7 +199,7 @@ class VolumeIndex:
         if reference is not None:
             users = self._users.get((reference.namespace or "", reference.name or ""), {})
             yield from (self._pods[user] for user in users)
-        else:  # a free volume, or a class: whoever is not placed yet may like it
+        else:  # a free volume, a class or a driver's room: whoever is not placed yet may like it
             yield from (pod for pod in self._pods.values() if not pod.spec.node_name)
 
     def _store(self, key: Key, obj: Object | None) -> None:
@@ -193,10 +215,12 @@ class VolumeIndex:
                 if isinstance(obj, PersistentVolume):
                     self._volumes[key.name] = obj
                     self._count(obj, 1)
-            case _:
+            case "StorageClass":
                 self._classes.pop(key.name, None)
                 if isinstance(obj, StorageClass):
                     self._classes[key.name] = obj
+            case _:
+                self._csi.apply(key, obj)
 
     def _count(self, obj: PersistentVolumeClaim | PersistentVolume | None, sign: int) -> None:
         if isinstance(obj, PersistentVolume):
@@ -244,7 +268,7 @@ class VolumeNodeAffinityFilter:
     def passes(self, requirements: NodeRequirements, node: NodeInfo) -> bool:
         volumes = requirements.volumes
         return all(any(term_matches(term, node) for term in terms) for terms in volumes.volume_node_terms) and all(
-            _has_existing(unbound_claim, node) or _may_make(unbound_claim, node)
+            _has_existing(unbound_claim, node) or (_may_make(unbound_claim, node) and _has_room(unbound_claim, node))
             for unbound_claim in volumes.unbound_claims
         )
 
@@ -254,6 +278,9 @@ class VolumeNodeAffinityFilter:
         if not all(any(term_matches(term, node) for term in terms) for terms in requirements.volumes.volume_node_terms):
             remedy = f"the pod's data were on {node.name} (orchestr8 volume move)"
             return (FilterResult("volumes", False, "elsewhere", "node(s) had volume node affinity conflict", remedy),)
+        if all(_has_existing(each, node) or _may_make(each, node) for each in requirements.volumes.unbound_claims):
+            remedy = f"the storage class had room for {node.name} (kubectl get csistoragecapacities -A)"
+            return (FilterResult("volumes", False, "no room", _NO_ROOM, remedy),)
         summary = "node(s) didn't find available persistent volumes to bind"
         return (FilterResult("volumes", False, "none to bind", summary, f"a volume that fits were on {node.name}"),)
 
@@ -273,10 +300,9 @@ class VolumeCapacityFilter:
         requested, free = _fresh_bytes(family, node), _free_bytes(family, node, usage)
         if requested <= free:
             return (FilterResult(f"disk {short_size(requested)}", True, short_size(free)),)
-        summary = "node(s) did not have enough free storage"
         remedy = f"{node.name} had {short_size(requested - free)} disk more for volumes"
         return (
-            FilterResult(f"disk {short_size(requested)}", False, f"{short_size(max(free, 0))} free", summary, remedy),
+            FilterResult(f"disk {short_size(requested)}", False, f"{short_size(max(free, 0))} free", _NO_ROOM, remedy),
         )
 
 
@@ -302,6 +328,11 @@ def _may_make(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
     return (unbound_claim.new_volume_bytes > 0 or unbound_claim.is_provisioned_externally) and (
         not unbound_claim.topologies or any(_is_in(term, node) for term in unbound_claim.topologies)
     )
+
+
+def _has_room(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
+    with_room = unbound_claim.nodes_with_room
+    return with_room is None or any(selector.matches(node.labels) for selector in with_room)
 
 
 def _is_in(term: TopologySelectorTerm, node: NodeInfo) -> bool:

@@ -11,16 +11,17 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from orchestr8.api.devices.claims import (
+    CLAIM_DEVICES_MAX,
     DeviceClass,
     DeviceConstraint,
     DeviceRequest,
     ExactDeviceRequest,
     ResourceClaim,
 )
-from orchestr8.master.scheduler.devices.index import DeviceId, DeviceIndex, PublishedDevice
+from orchestr8.api.devices.taints import DeviceId
+from orchestr8.master.scheduler.devices.index import DeviceIndex, PublishedDevice
 from orchestr8.master.scheduler.devices.selectors import AllocationFailed, Selectors, Wish, attribute, is_tolerated
 
-_CLAIM_DEVICES_MAX = 32
 _POD_REQUESTS_MAX = 256  # the search is a recursion over them
 # Devices looked at for one pod: on all nodes together (some 100 ms), and what each node gets whatever others took.
 _POD_STEPS, _NODE_STEPS_MIN = 50_000, 500
@@ -123,7 +124,7 @@ class Allocator:
             devices = candidates(way)
             count = len(devices) if way.wish.allocation_mode == "All" else way.wish.count or 1
             of_claim = sum(other.claim is way.claim for other, _ in picks)
-            if not 0 < count <= _CLAIM_DEVICES_MAX - of_claim:
+            if not 0 < count <= CLAIM_DEVICES_MAX - of_claim:
                 continue
             taken = _taken(way, picks)
             for longer in self._choices(way, [each for each in devices if each.id not in taken], 0, count, picks):

@@ -10,12 +10,12 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.devices.claims import DeviceClass, ResourceClaim
 from orchestr8.api.devices.node_devices import DRIVER, device_name
 from orchestr8.api.devices.slices import Device, DeviceTaint, DeviceTaintRule, ResourceSlice, ResourceSliceSpec
+from orchestr8.api.devices.taints import DeviceId, selects
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.matching import LabelledNode, term_matches
 from orchestr8.store.command import Key
 
 DEVICE_KINDS = ("DeviceClass", "DeviceTaintRule", "ResourceSlice", "ResourceClaim")
-DeviceId = tuple[str, str, str]  # driver, pool, name
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -73,11 +73,7 @@ class DeviceIndex:
 
     def taints(self, published: PublishedDevice) -> Iterator[DeviceTaint]:
         yield from published.device.taints
-        for rule in self._rules.values():
-            if (selector := rule.spec.device_selector) is not None:
-                wanted = (selector.driver, selector.pool, selector.device)
-                if all(part in (None, own) for part, own in zip(wanted, published.id, strict=True)):
-                    yield rule.spec.taint
+        yield from (rule.spec.taint for rule in self._rules.values() if selects(rule, published.id))
 
     def claimed_counts(self, node: Node) -> dict[str, int]:
         """Return how many units of each of the node's extended resources belong to claims."""

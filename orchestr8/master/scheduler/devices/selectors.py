@@ -15,6 +15,7 @@ from orchestr8.api.devices.claims import (
     ExactDeviceRequest,
 )
 from orchestr8.api.devices.slices import DeviceAttribute, DeviceTaint
+from orchestr8.api.devices.taints import tolerates
 from orchestr8.errors import BadRequest
 from orchestr8.master.scheduler.devices.index import PublishedDevice
 
@@ -82,14 +83,6 @@ def attribute(published: PublishedDevice, full_name: str) -> DeviceAttribute | N
 
 def is_tolerated(taints: Iterable[DeviceTaint], tolerations: tuple[DeviceToleration, ...]) -> bool:
     return all(taint.effect == "None" or any(tolerates(each, taint) for each in tolerations) for taint in taints)
-
-
-def tolerates(toleration: DeviceToleration, taint: DeviceTaint) -> bool:
-    return (
-        toleration.effect in (None, taint.effect)
-        and toleration.key in (None, taint.key)
-        and (toleration.operator == "Exists" or (toleration.value or "") == (taint.value or ""))
-    )
 
 
 def _named(facts: dict[str, Any], name: str, driver: str) -> Any:

@@ -1,0 +1,98 @@
+"""Evict the pods whose devices a DeviceTaintRule taints with NoExecute, and tell in the rule how far that is. Pure.
+
+As with the taints of nodes, disruption budgets do not hold this up. Source: Kubernetes, "Dynamic Resource Allocation".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+
+from orchestr8.api.devices.claims import DeviceToleration, ResourceClaim
+from orchestr8.api.devices.slices import DeviceTaint, DeviceTaintRule
+from orchestr8.api.devices.taints import selects, tolerates
+from orchestr8.api.fields import change
+from orchestr8.api.meta import Condition
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.status import find_condition, replace_condition, transition_time
+from orchestr8.clock import to_seconds
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.disruption import with_disruption_target
+from orchestr8.master.controllers.object_state import is_active
+from orchestr8.store.command import Key
+from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, UpdateStatus, Write
+from orchestr8.store.view import Change, View
+
+WATCHED_KINDS = ("DeviceTaintRule", "ResourceClaim")
+_IN_PROGRESS = "EvictionInProgress"
+_REASON = "DeviceTaintManagerEviction"
+_TOLERATED_SECONDS_MAX = 100 * 365 * 86_400  # a date must exist for the end of it
+
+
+def decide(view: View, key: Key, now: Moment) -> Plan:
+    """Plan one rule."""
+    rule = view.get(DeviceTaintRule, "", key.name)
+    if rule is None or rule.spec.taint.effect == "NoSchedule":
+        return NOTHING
+    doomed = _doomed_pods(view, rule, now.wall)
+    if rule.spec.taint.effect == "None":
+        return Plan(_status(rule, "False", "NoEffect", f"NoExecute would evict {len(doomed)} pod(s).", now.wall))
+    due = [pod for pod, at in doomed if at <= now.wall]
+    if due:
+        message = f"Device Taint manager: deleting due to NoExecute taint of DeviceTaintRule {key.name}"
+        marked = (with_disruption_target(pod, "DeletionByDeviceTaintManager", message, now.wall) for pod in due)
+        notes = (PlannedEvent(pod, "Normal", _REASON, "Marking for deletion") for pod in due)
+        return Plan(tuple(map(Remove, marked)), tuple(notes), wake_at=now.wall)
+    if doomed:
+        writes = _status(rule, "True", "PodsPendingEviction", f"{len(doomed)} pod(s) need to be evicted.", now.wall)
+        return Plan(writes, wake_at=min(at for _, at in doomed))
+    return Plan(_status(rule, "False", "Completed", "No pod needs to be evicted.", now.wall))
+
+
+def affected(changed: Change, view: View) -> Iterator[Key]:
+    return all_keys(view)
+
+
+def all_keys(view: View) -> Iterator[Key]:
+    return (stored.key for stored in view.stored_list("DeviceTaintRule"))
+
+
+def _doomed_pods(view: View, rule: DeviceTaintRule, now: datetime) -> list[tuple[Pod, datetime]]:
+    """Return the pods that NoExecute evicts, each with the time from which on."""
+    taint = change(rule.spec.taint, effect="NoExecute")
+    since = taint.time_added or rule.metadata.creation_timestamp or now
+    doomed: dict[str, tuple[Pod, datetime]] = {}
+    for claim in view.list(ResourceClaim):
+        results = claim.status.allocation.devices.results if claim.status.allocation is not None else ()
+        tainted = (each for each in results if selects(rule, (each.driver, each.pool, each.device)))
+        limits = [seconds for each in tainted if (seconds := _tolerated_seconds(each.tolerations, taint)) is not None]
+        for user in claim.status.reserved_for if limits else ():
+            pod, at = view.get(Pod, claim.metadata.namespace, user.name), since + timedelta(seconds=min(limits))
+            is_user = pod is not None and pod.metadata.uid == user.uid
+            if pod is not None and is_user and is_active(pod) and (user.uid not in doomed or at < doomed[user.uid][1]):
+                doomed[user.uid] = (pod, at)
+    return list(doomed.values())
+
+
+def _tolerated_seconds(tolerations: tuple[DeviceToleration, ...], taint: DeviceTaint) -> int | None:
+    """Return for how long the taint is tolerated; None for ever."""
+    given = [each.toleration_seconds for each in tolerations if tolerates(each, taint)]
+    if None in given:
+        return None
+    return min(max(0, min((each for each in given if each is not None), default=0)), _TOLERATED_SECONDS_MAX)
+
+
+def _status(rule: DeviceTaintRule, status: str, reason: str, message: str, now: datetime) -> tuple[Write, ...]:
+    before = find_condition(rule, _IN_PROGRESS)
+    condition = Condition(
+        type=_IN_PROGRESS,
+        status=status,
+        reason=reason,
+        message=message,
+        observed_generation=rule.metadata.generation,
+        last_transition_time=transition_time(before, status, to_seconds(now)),
+    )
+    conditions = replace_condition(rule.status.conditions, condition)
+    return (
+        () if condition == before else (UpdateStatus(change(rule, status=change(rule.status, conditions=conditions))),)
+    )

@@ -1,0 +1,86 @@
+"""What the masters do with the objects of CSI drivers as they change."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.api.fields import change
+from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.storage.attachment import VolumeAttributesClass
+from orchestr8.api.storage.csi import CSINode
+from orchestr8.master import volume_matching
+from orchestr8.master.controllers import csi_nodes, volume_attributes
+from tests.kubernetes.scheduler import of_case
+from tests.kubernetes.test_storage_scheduling import DRIVER, SPACE, bound, objects, pod, room, storage
+from tests.unit.master.controllers.cluster import World
+from tests.unit.master.controllers.test_published_objects import follow
+from tests.unit.master.scheduler.cluster import node as labelled_node
+from tests.unit.master.scheduler.devices import stored
+from tests.unit.master.scheduler.test_loop import nodes_of, scheduler
+from tests.unit.master.volumes.objects import claim, node, volume
+
+
+async def test_a_pod_waits_for_its_driver_and_then_for_a_place_among_its_volumes(
+    autojump_clock: trio.abc.Clock,
+) -> None:
+    driver = storage("CSIDriver", DRIVER, spec={"preventPodSchedulingIfMissing": True})
+    on_node = storage("CSINode", "a", spec={"drivers": [{"name": DRIVER, "nodeID": "a", "allocatable": {"count": 1}}]})
+    written = [on_node, pod("p", "a"), pod("q", "b"), driver, *bound("a"), *bound("b")]
+    csi_node, first, *others = map(stored, of_case("x", written))
+    async with scheduler(node("a"), first, *others) as store:
+        await trio.sleep(1)
+        (condition,) = store.view().get(type(first), SPACE, "x-p").status.conditions
+        assert condition.message.endswith("1 x.disks.example CSI driver is not installed on the node.")
+        store.put(csi_node)
+        await trio.sleep(1)
+        assert nodes_of(store) == {"x-p": "a", "x-q": None}
+        store.delete(first)
+        await trio.sleep(1)
+        assert nodes_of(store) == {"x-q": "a"}
+
+
+async def test_a_pod_is_placed_when_its_driver_has_room_again(autojump_clock: trio.abc.Clock) -> None:
+    waiting, _, more, _ = map(stored, of_case("too-little", [pod("p", "a"), *room(capacity="5Gi")]))
+    async with scheduler(
+        labelled_node("a", labels={"rack": "one"}), waiting, *map(stored, objects("too-little"))
+    ) as store:
+        await trio.sleep(1)
+        assert nodes_of(store) == {"too-little-p": None}
+        store.put(more)
+        await trio.sleep(1)
+        assert nodes_of(store) == {"too-little-p": "a"}
+
+
+def test_a_node_gets_a_csinode_that_it_owns() -> None:
+    world = World()
+    since, owner = world.state.revision, world.put(node("a"))
+    follow(world, csi_nodes, since)
+    (made,) = world.list(CSINode)
+    assert (made.metadata.name, made.spec.drivers) == ("a", ())
+    assert [each.uid for each in made.metadata.owner_references] == [owner.metadata.uid]
+
+
+def test_a_deleted_attributes_class_stays_until_no_claim_and_no_volume_names_it() -> None:
+    world = World()
+    fast = world.put(VolumeAttributesClass(metadata=ObjectMeta(name="fast"), driver_name="d", parameters={"a": "b"}))
+    users = [
+        world.change(world.put(claim()), status={"current_volume_attributes_class_name": "fast"}),
+        world.change(world.put(volume("disk")), spec={"volume_attributes_class_name": "fast"}),
+    ]
+    since = world.state.revision
+    world.put(with_metadata(fast, deletion_timestamp=world.now.wall))
+    for user in users:
+        follow(world, volume_attributes, since)
+        assert len(world.list(VolumeAttributesClass)) == 1
+        since = world.state.revision
+        world.remove(user)
+    follow(world, volume_attributes, since)
+    assert world.list(VolumeAttributesClass) == []
+
+
+def test_a_claim_gets_only_a_volume_with_its_attributes_class() -> None:
+    plain, fast = volume("plain"), volume("with-attributes")
+    fast = change(fast, spec=change(fast.spec, volume_attributes_class_name="fast"))
+    asks = claim(of="")
+    asks_fast = change(asks, spec=change(asks.spec, volume_attributes_class_name="fast"))
+    assert [volume_matching.smallest_match((plain, fast), each) for each in (asks, asks_fast)] == [plain, fast]
