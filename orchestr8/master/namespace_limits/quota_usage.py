@@ -5,6 +5,7 @@ Source: Kubernetes, "Resource Quotas".
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -14,6 +15,7 @@ from orchestr8.api.cluster import resource_quota
 from orchestr8.api.cluster.resource_quota import ResourceQuota, ScopedResourceSelectorRequirement
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.object import CustomObject, kind_name
+from orchestr8.api.devices.claims import CLAIM_DEVICES_MAX, ResourceClaim
 from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods import resources as pod_resources
@@ -26,6 +28,7 @@ from orchestr8.store.view import View
 
 _ONE = 10**9
 _CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
+_DEVICES_SUFFIX = ".deviceclass.resource.k8s.io/devices"
 # The names of the resource that counts the objects of a kind: the one for any kind, and the short one of some kinds.
 _COUNT_NAMES = {
     kind.cls: f"count/{kind.plural}" + (f".{kind.group}" if kind.group else "")
@@ -100,6 +103,8 @@ def _class_using(resource: str) -> type[Object] | None:
         return Service
     if resource == "requests.storage" or _CLASS_SUFFIX in resource:
         return PersistentVolumeClaim
+    if resource.endswith(_DEVICES_SUFFIX):
+        return ResourceClaim
     return None if resource.startswith("count/") else Pod
 
 
@@ -132,6 +137,20 @@ def _amounts(obj: Object, names: Iterable[str], now: datetime | None) -> Iterato
         if storage_class := class_of(obj):
             yield f"{storage_class}{_CLASS_SUFFIX}requests.storage", size
             yield f"{storage_class}{_CLASS_SUFFIX}persistentvolumeclaims", _ONE
+    elif isinstance(obj, ResourceClaim):
+        yield from _device_amounts(obj)
+
+
+def _device_amounts(claim: ResourceClaim) -> Iterable[tuple[str, int]]:
+    """Return the most devices of each class that the claim can get, whichever of its alternatives are chosen."""
+    total: Counter[str] = Counter()
+    for request in claim.spec.devices.requests:
+        most: Counter[str] = Counter()
+        for way in (request.exactly,) if request.exactly is not None else request.first_available:
+            count = CLAIM_DEVICES_MAX if way.allocation_mode == "All" else way.count or 1
+            most |= Counter({way.device_class_name + _DEVICES_SUFFIX: count * _ONE})
+        total += most
+    return total.items()
 
 
 def _pod_amounts(pod: Pod, names: Iterable[str]) -> Iterator[tuple[str, int]]:

@@ -1,0 +1,22 @@
+"""What ResourceClaims take of a quota of devices."""
+
+from __future__ import annotations
+
+from orchestr8.master.namespace_limits.quota_enforcement import limit_violation
+from orchestr8.master.namespace_limits.quota_usage import total_usage
+from tests.unit.master.controllers.cluster import World
+from tests.unit.master.namespace_limits.test_quota_usage import quota
+from tests.unit.master.scheduler.devices import claim, exactly, stored
+
+GPUS, DISKS = (f"{name}.deviceclass.resource.k8s.io/devices" for name in ("gpus", "disks"))
+
+
+def test_a_claim_counts_with_the_most_that_it_can_get_of_each_class() -> None:
+    world = World()
+    ways = [{"deviceClassName": name, "count": count} for name, count in (("gpus", 4), ("gpus", 1), ("disks", 1))]
+    world.put(stored(claim("a", exactly("x", "gpus", count=2), {"name": "y", "firstAvailable": ways})))
+    world.put(stored(claim("b", exactly("x", "disks", allocationMode="All"))))
+    bounds = world.put(quota(GPUS, DISKS, most="33"))
+    assert total_usage(world.view, bounds) == {GPUS: 6 * 10**9, DISKS: 33 * 10**9}
+    assert limit_violation(world.view, stored(claim("c", exactly("x", "gpus")))) == ""
+    assert "exceeded quota" in limit_violation(world.view, stored(claim("c", exactly("x", "disks"))))
