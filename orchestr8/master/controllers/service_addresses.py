@@ -21,6 +21,7 @@ import msgspec
 
 from orchestr8.addresses import parse_address
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.api.network.ip_addresses import IPAddress
 from orchestr8.api.network.service import HEADLESS, Service, ServicePort, ServiceSpec
 from orchestr8.errors import Cause, Invalid
 from orchestr8.master import settings
@@ -73,7 +74,7 @@ class OtherServices:
         self._only_older = only_older
 
     def hold(self, place: str | tuple[int, str]) -> bool:
-        return any(True for _ in self._holders(place))
+        return any(True for _ in self._holders(place)) or self._is_reserved(place)
 
     def hold_port(self, number: int) -> bool:
         """Answer for a port of any protocol."""
@@ -81,7 +82,17 @@ class OtherServices:
 
     def keep(self, place: str | tuple[int, str]) -> bool:
         """Answer whether this Service may not hold it."""
-        return any(not self._only_older or _age(each) < _age(self._service) for each in self._holders(place))
+        holders = self._holders(place)
+        return any(not self._only_older or _age(each) < _age(self._service) for each in holders) or self._is_reserved(
+            place
+        )
+
+    def _is_reserved(self, place: str | tuple[int, str]) -> bool:
+        """Answer whether an IPAddress keeps it for something that is no Service. A Service that has it keeps it."""
+        address = self._view.get(IPAddress, "", place) if isinstance(place, str) else None
+        if address is None or self._view.services_holding(place):
+            return False
+        return bool(address.spec.parent_ref.group) or address.spec.parent_ref.resource != "services"
 
     def _holders(self, place: str | tuple[int, str]) -> Iterator[Service]:
         uid = self._service.metadata.uid

@@ -12,6 +12,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.ip_addresses import IPAddress, IPAddressSpec, ParentReference
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.errors import Invalid
 from orchestr8.master.controllers import node_ipam, service_addresses
@@ -296,3 +297,14 @@ def test_a_node_without_a_range_left_is_told_so():
         world.put(node(name))
     plan = world.step(node_ipam.decide, ALL_NODES, "10.70.0.0/24")
     assert [(note.regarding.metadata.name, note.reason) for note in plan.events] == [("n2", "CIDRNotAvailable")]
+
+
+def test_an_address_that_an_ipaddress_keeps_for_something_else_is_not_given():
+    world, first = World(), allocate(service(), [], RANGES).spec.cluster_ip
+    parent = ParentReference(group="example.com", resource="gateways", name="north")
+    world.put(IPAddress(metadata=ObjectMeta(name=first), spec=IPAddressSpec(parent_ref=parent)))
+    assert service_addresses.allocate(service(), world.view, RANGES).spec.cluster_ip != first
+    with pytest.raises(Invalid, match="provided IP is already allocated"):
+        service_addresses.allocate(service(cluster_ip=first), world.view, RANGES)
+    holder = world.put(service(cluster_ip=first))  # it came before its own IPAddress was published
+    assert service_addresses.allocate(holder, world.view, RANGES).spec.cluster_ip == first
