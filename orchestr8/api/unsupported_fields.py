@@ -1,8 +1,8 @@
-"""List the fields that Kubernetes knows and this version does not carry out: they cause a warning or a refusal.
+"""List the fields that Kubernetes knows and this version does not carry out: each is named in a warning.
 
-Refused is what would be unsafe, or plainly wrong, to ignore: isolation that was asked for, data that would not be
-where it should be, a probe that nobody would run. All else is stored and named in a warning, never silently dropped.
-THE table to shorten when a field starts to work.
+Nodes and controllers refuse what would be unsafe, or plainly wrong, to ignore: isolation that was asked for, data that
+would not be where it should be, a probe that nobody would run (docs/reference/unsupported-fields.md). All else has no
+effect. THE table to shorten when a field starts to work.
 """
 
 from __future__ import annotations
@@ -13,13 +13,15 @@ from typing import Any, Literal
 
 import msgspec
 
-from orchestr8.api import codec
+from orchestr8.api import codec, syntax
 from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.meta import Object
+from orchestr8.api.pods.confinement import SAFE_SYSCTLS, is_safe_sysctl
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage import volume_rules
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
@@ -79,7 +81,21 @@ _SELINUX = "SELinux labels are not set"
 
 _POD = (
     UnsupportedField("os.name", "refuse", "only Linux nodes exist", _other_than("linux")),
-    UnsupportedField("securityContext.windowsOptions", "refuse", "only Linux nodes exist"),
+    UnsupportedField(
+        "securityContext.sysctls[].name",
+        "refuse",
+        f"unsafe sysctl; only these are kept apart from other pods: {', '.join(SAFE_SYSCTLS)}",
+        lambda name: not is_safe_sysctl(name),
+    ),
+    *(
+        UnsupportedField(
+            f"dnsConfig.options[].{part}",
+            "warn",
+            "an option of resolv.conf is one word",
+            lambda text: bool(text and syntax.word(text)),
+        )
+        for part in ("name", "value")
+    ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
     UnsupportedField(
         "securityContext.supplementalGroupsPolicy", "refuse", "groups of the image count", _other_than("Merge")
@@ -107,7 +123,6 @@ _CONTAINER = (
         lambda value: value.startswith("127.") or value == "::1",
     ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
-    UnsupportedField("securityContext.windowsOptions", "refuse", "only Linux nodes exist"),
     UnsupportedField("volumeDevices", "refuse", "block devices are not passed to containers yet"),
     UnsupportedField("volumeMounts[].bindMountOptions", "warn", "mounts have their default options"),
     UnsupportedField("env[].valueFrom.fileKeyRef", "refuse", "values cannot come from files of a volume yet"),
@@ -139,6 +154,10 @@ _PERSISTENT_VOLUME = (
         UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes are mounted")
         for source in volume_rules.sources_of_others()
     ),
+)
+_AUTOSCALER = tuple(
+    UnsupportedField(f"metrics[].{source}.name", "refuse", "nodes measure cpu and memory", _other_than("cpu", "memory"))
+    for source in ("resource", "containerResource")
 )
 
 
@@ -179,6 +198,8 @@ def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
             return _apply_rules(NOT_RUN_POD, obj.template.spec, "template.spec")
         case PersistentVolumeClaim():
             return _apply_rules(_CLAIM, obj.spec, "spec")
+        case HorizontalPodAutoscaler():
+            return _apply_rules(_AUTOSCALER, obj.spec, "spec")
         case PersistentVolume():
             return _apply_rules(_PERSISTENT_VOLUME, obj.spec, "spec")
     return (), ()
