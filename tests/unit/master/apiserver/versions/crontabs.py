@@ -10,6 +10,7 @@ from orchestr8.master.controllers import (
     custom_resource_definitions,
     garbage_collector,
     namespaces,
+    volume_attributes,
     volume_lifecycle,
 )
 from orchestr8.master.controllers.transactions import transactions
@@ -64,7 +65,13 @@ def control(api: Api, *which: ModuleType) -> None:
     before = -1
     while before != store.revision:
         before = store.revision
-        for controller in which or (custom_resource_definitions, volume_lifecycle, garbage_collector, namespaces):
+        for controller in which or (
+            custom_resource_definitions,
+            volume_lifecycle,
+            volume_attributes,
+            garbage_collector,
+            namespaces,
+        ):
             for key in list(controller.all_keys(store.view())):
                 view, now = store.view(), Moment(clock.now(), clock.monotonic_seconds())
                 for txn in transactions(view, key, controller.decide(view, key, now), now.wall, api.deps.names):
