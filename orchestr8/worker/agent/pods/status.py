@@ -300,11 +300,11 @@ def _allocated_requests(resources: ResourceRequirements | None) -> dict[str, str
 def _applied_resources(
     observed: ObservedPod, latest: base.RuntimeContainer | None, container: Container
 ) -> ResourceRequirements | None:
-    """Return the resources that the running container has, if the pod specifies any for it."""
+    """Return the resources that the running container has; empty ones if the pod specifies none for it."""
     asks = container.resources is not None and (container.resources.requests or container.resources.limits)
-    if latest is None or not asks or latest.phase is not ContainerPhase.RUNNING:
+    if latest is None or latest.phase is not ContainerPhase.RUNNING:
         return None
-    return observed.applied.get(latest.id)
+    return observed.applied.get(latest.id) if asks else ResourceRequirements()
 
 
 def _waiting(reason: str, message: str) -> ContainerState:

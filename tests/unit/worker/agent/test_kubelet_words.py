@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from trio.testing import MockClock
 
+from orchestr8.api import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import ConfigMapVolumeSource, PodCondition, PodReadinessGate, PodStatus, Volume
 from orchestr8.worker.agent.pods.observed import PodProblem
@@ -53,6 +54,12 @@ def test_only_init_containers_that_have_not_succeeded_are_named(
 def test_status_and_conditions_name_the_generation_that_the_node_saw() -> None:
     reported = status(with_metadata(pod(), generation=500), observed(state()))
     assert {reported.observed_generation, *(each.observed_generation for each in reported.conditions)} == {500}
+
+
+@pytest.mark.conformance("In-place Pod Resize, burtable pod with multiple containers and various operations")
+def test_a_running_container_that_asks_for_nothing_has_empty_resources() -> None:
+    (only,) = codec.to_builtins(status(pod(), observed(state())))["containerStatuses"]
+    assert only["resources"] == {}
 
 
 def test_each_closed_readiness_gate_is_named_with_its_reason() -> None:
