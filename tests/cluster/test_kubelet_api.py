@@ -96,6 +96,9 @@ def test_prometheus_and_metrics_server_find_their_series(cluster: Cluster, here:
     assert samples(text)["node_memory_working_set_bytes"].value > resource[held].value
     text = ask(cluster, "/metrics")[1]
     assert samples(text, node="w1")["kubelet_node_name"].value == 1 <= samples(text)["kubelet_running_pods"].value
+    assert samples(text, le="+Inf")["kubelet_pod_start_duration_seconds_bucket"].value >= 1
+    assert samples(text, operation_type="start_container")["kubelet_runtime_operations_total"].value >= 1
+    assert samples(text, state="actual_state_of_world")["volume_manager_total_volumes"].value >= 1
     claim = samples(text, namespace=here.name, persistentvolumeclaim="data")
     assert 0 < claim["kubelet_volume_stats_available_bytes"].value < claim["kubelet_volume_stats_capacity_bytes"].value
 

@@ -71,6 +71,7 @@ from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
 from orchestr8.worker.dns.base import DnsData, NodeDns
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 from orchestr8.worker.runtime.base import Runtime
+from orchestr8.worker.timings import Timings, timed
 
 _LOG_DIR = Path("/var/log")
 _PATIENCE_SECONDS = 1.0  # how long to wait for a silent runtime at the start; masters wait 5 s for a node
@@ -93,6 +94,8 @@ async def run_on(
     when the host shuts down."""
     store, outbox = await AssignmentStore.open(host), Outbox()
     assignments, facts = store.assignments, await host.facts()
+    timings = Timings()
+    runtime = timed(runtime, timings, clock)
     context = AgentContext(
         settings=settings,
         facts=facts,
@@ -101,6 +104,7 @@ async def run_on(
         outbox=outbox,
         clock=clock,
         assignments=assignments,
+        timings=timings,
     )
     link = MasterLink(settings.masters, load_addresses(await host.load(MASTERS_FILE)), clock, random)
     tasks: dict[str, PodTask] = {}  # by pod uid
@@ -167,7 +171,7 @@ async def run_on(
         allocatable=offered,
     )
     usage = UsageReporter(host, runtime, outbox, clock, lambda uid: assignments().api_uid(uid))
-    kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, _LOG_DIR)
+    kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, timings, _LOG_DIR)
     kubelet_server = KubeletServer(kubelet_paths, connection, clock)
     await image_keeper.load_records()
     await pressure.look()  # before the first pod is admitted

@@ -13,6 +13,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host, HostFacts
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.runtime.base import Runtime
+from orchestr8.worker.timings import Timings
 
 
 @dataclass(frozen=True)
@@ -27,6 +28,7 @@ class AgentContext:
     outbox: Outbox
     clock: Clock
     assignments: Callable[[], Assignments]
+    timings: Timings
 
 
 class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):

@@ -130,6 +130,7 @@ class EvictionManager:
         for candidate in ranking.ranked(first.threshold.condition, await self._candidates(first, tasks)):
             task = tasks.get(candidate.uid)
             if task is not None and await self._end(first, candidate, task):
+                self._context.timings.evictions[first.threshold.signal] += 1
                 return
         get_logger().warning("nothing is left to be ended", resource=first.threshold.resource)
 

@@ -62,6 +62,7 @@ class PodTask:
         self._containers_to_inspect: set[str] = set()
         self._woken = Wakeup()
         self._changed_at = -math.inf
+        self._taken_at = context.clock.monotonic_seconds() if sandbox is None else None  # until its start is counted
         self._serving_until = -math.inf  # until when a deleted pod goes on serving
         if sandbox is not None:
             since = pod.status.start_time or sandbox.created_at.replace(microsecond=0)
@@ -306,6 +307,9 @@ class PodTask:
             now_seconds=now_seconds,
         )
         before, self._status = self._status, status
+        if self._taken_at is not None and before.phase != status.phase == "Running":
+            self._context.timings.pod_starts.observe(now_seconds - self._taken_at)
+            self._taken_at = None
         if status.has_finished:
             self._node.devices.release(self.name.uid)
         if self.is_abandoned:

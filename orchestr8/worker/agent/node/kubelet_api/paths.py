@@ -22,6 +22,7 @@ from orchestr8.worker.agent.host.log_files import open_below
 from orchestr8.worker.agent.node.kubelet_api import series, summary
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
 from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.timings import Timings
 
 TEXT = "text/plain; charset=utf-8"
 _JSON = "application/json"
@@ -53,9 +54,10 @@ class KubeletParams(msgspec.Struct, frozen=True):
 class KubeletPaths:
     """Answers requests. ``tasks`` are by the pod's uid; ``log_dir`` is the folder that /logs shows."""
 
-    def __init__(self, snapshots: SnapshotTaker, tasks: Mapping[str, PodTask], log_dir: Path) -> None:
+    def __init__(self, snapshots: SnapshotTaker, tasks: Mapping[str, PodTask], timings: Timings, log_dir: Path) -> None:
         self._snapshots = snapshots
         self._tasks = tasks
+        self._timings = timings
         self._log_dir = log_dir
         self._measuring = trio.CapacityLimiter(_MEASURED_AT_ONCE)
         self.service = RpcService(streams={"kubelet.get": self._answer_master}, roles=(MASTERS,))
@@ -82,7 +84,9 @@ class KubeletPaths:
                 case "/pods":
                     return _JSON, self._pods()
                 case "/metrics":
-                    return _PROMETHEUS, series.kubelet(await snapshots.node(), await snapshots.claims())
+                    measured = series.kubelet(await snapshots.node(), await snapshots.claims())
+                    pods = [(task.pod, task.observed) for task in self._tasks.values() if task.holds_resources]
+                    return _PROMETHEUS, measured + series.activity(self._timings, pods)
                 case "/metrics/cadvisor":
                     return _PROMETHEUS, series.cadvisor(await snapshots.node())
                 case "/metrics/resource":

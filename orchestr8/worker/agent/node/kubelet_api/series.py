@@ -7,11 +7,15 @@ kubelet's own inner parts, such as PLEG or the Go runtime, have no counterpart h
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.agent.host.accounting import Interface
 from orchestr8.worker.agent.node.kubelet_api.snapshot import ClaimSnapshot, ContainerSnapshot, NodeSnapshot
+from orchestr8.worker.agent.pods.observed import ObservedPod
 from orchestr8.worker.runtime.base import ContainerPhase
+from orchestr8.worker.timings import Histogram, Timings
 
 _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 _Labels = Mapping[str, str]
@@ -22,19 +26,56 @@ class _Exposition:
 
     def __init__(self, at: dt.datetime | None = None) -> None:
         self._families: dict[str, dict[str, float]] = {}
+        self._types = {"kubelet_evictions": "counter"}
         self._end = f" {int(at.timestamp() * 1000)}\n" if at is not None else "\n"
 
     def add(self, labels: _Labels, **values: float) -> None:
-        pairs = ",".join(f'{name}="{text.translate(_ESCAPES)}"' for name, text in sorted(labels.items()))
+        written = _written(labels)
         for name, value in values.items():
-            self._families.setdefault(name, {})[f"{{{pairs}}}" if pairs else ""] = value
+            self._families.setdefault(name, {})[written] = value
+
+    def add_histogram(self, labels: _Labels, name: str, histogram: Histogram) -> None:
+        self._types[name] = "histogram"
+        samples = self._families.setdefault(name, {})
+        bounds = (*(f"{bound:.15g}" for bound in histogram.bounds_seconds), "+Inf")
+        for bound, count in zip(bounds, accumulate(histogram.counts), strict=True):
+            samples[f"_bucket{_written({**labels, 'le': bound})}"] = count
+        samples[f"_sum{_written(labels)}"] = histogram.sum_seconds
+        samples[f"_count{_written(labels)}"] = sum(histogram.counts)
 
     def text(self) -> bytes:
         lines = []
         for name, samples in sorted(self._families.items()):
-            lines.append(f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n")
+            type_ = self._types.get(name, "counter" if name.endswith("_total") else "gauge")
+            lines.append(f"# TYPE {name} {type_}\n")
             lines += [f"{name}{labels} {value}{self._end}" for labels, value in samples.items()]
         return "".join(lines).encode()
+
+
+def _written(labels: _Labels) -> str:
+    pairs = ",".join(f'{name}="{text.translate(_ESCAPES)}"' for name, text in sorted(labels.items()))
+    return f"{{{pairs}}}" if pairs else ""
+
+
+def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes:
+    """Return the second part of /metrics: what the worker has done since it started, and the volumes of ``pods``."""
+    series = _Exposition()
+    series.add_histogram({}, "kubelet_pod_start_duration_seconds", timings.pod_starts)
+    for operation, histogram in timings.operations.items():
+        labels = {"operation_type": operation}
+        series.add_histogram(labels, "kubelet_runtime_operations_duration_seconds", histogram)
+        series.add(
+            labels,
+            kubelet_runtime_operations_total=sum(histogram.counts),
+            kubelet_runtime_operations_errors_total=timings.failed_operations[operation],
+        )
+    for signal, count in timings.evictions.items():
+        series.add({"eviction_signal": signal}, kubelet_evictions=count)
+    # The volume of an image is mounted by the runtime, as in Kubernetes.
+    ready = [each.name in seen.paths for pod, seen in pods for each in pod.spec.volumes if each.image is None]
+    series.add({"state": "desired_state_of_world"}, volume_manager_total_volumes=len(ready))
+    series.add({"state": "actual_state_of_world"}, volume_manager_total_volumes=sum(ready))
+    return series.text()
 
 
 def kubelet(node: NodeSnapshot, claims: Mapping[str, Iterable[ClaimSnapshot]]) -> bytes:
