@@ -83,13 +83,14 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/rsyslog
+test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
-# Only unpacked, because a host may have another kubectl or system logger in their place. Debian's kubectl is an old one.
+# Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
 .tmp/kubernetes-client: UNPACKED := kubernetes-client
 .tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
-.tmp/kubernetes-client .tmp/rsyslog:
+.tmp/sudo: UNPACKED := sudo
+.tmp/kubernetes-client .tmp/rsyslog .tmp/sudo:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import datetime as dt
-import os
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -18,9 +15,7 @@ from orchestr8.pki import ca
 from tests import pod_signer
 from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import Cluster
-from tests.cluster.lab import images
-from tests.cluster.lab.inside import entered
-from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
+from tests.cluster.lab.programs import push_on_busybox, with_libraries
 from tests.cluster.manifests import FOR_EVER, container, pod, service
 from tests.cluster.space import Object, Space
 from tests.cluster.volumes.objects import ended, event_when, inside, mount, output, runs
@@ -187,20 +182,10 @@ def test_a_life_outside_the_bounds_is_refused(here: Space) -> None:
             here.create(projecting("refused", v=own(maxExpirationSeconds=seconds)))
 
 
-def push_openssl(cluster: Cluster) -> str:
-    """Put busybox with this machine's openssl into the registry, and return the image's name."""
-    program = "/usr/bin/openssl"
-    libraries = re.findall(r"/\S+", subprocess.run(["ldd", program], capture_output=True, text=True, check=True).stdout)
-    files = {path.lstrip("/"): (Path(path).read_bytes(), 0o755) for path in (program, *libraries)}
-    registry = REGISTRY.replace("registry.lab", cluster.lab[REGISTRY_HOST].ip)
-    with entered(cluster.lab.segment), mock.patch.dict(os.environ, no_proxy="*"):
-        images.push(images.stack("openssl", "1", images.busybox(), [files]), registry)
-    return f"{REGISTRY}/openssl:1"
-
-
 @pytest.mark.conformance("Projected PodCertificate mTLS Connection")
 def test_two_pods_know_each_other_by_their_certificates(cluster: Cluster, here: Space) -> None:
-    authority, image = ca.create(dt.datetime.now(dt.UTC)), push_openssl(cluster)
+    authority = ca.create(dt.datetime.now(dt.UTC))
+    image = push_on_busybox(cluster.lab, "openssl", with_libraries(Path("/usr/bin/openssl")))
     add_bundle(here, MESH, "root", authority)
     identity = "-cert /tls/own -CAfile /tls/roots -verify_return_error"
     for name, script in (
