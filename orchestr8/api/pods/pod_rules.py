@@ -9,6 +9,7 @@ import msgspec
 from orchestr8.api import syntax
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.content_cache import cached_by_content
+from orchestr8.api.devices.pod_claim_rules import check_resource_claims
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.kind import STATUS, Kind, Subresource, proxy
 from orchestr8.api.metadata_rules import check_metadata
@@ -75,6 +76,7 @@ def _check_spec(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     _check_names(errors, spec, path)
     _check_dns(errors, spec, path)
     check_placement(errors, spec, path)
+    check_resource_claims(errors, spec, path)
     check_confinement(errors, spec, path)
     check_policies(errors, spec, path)
     if spec.resources is not None:

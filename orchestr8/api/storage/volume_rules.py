@@ -105,15 +105,20 @@ def check_claim_spec(errors: FieldErrors, spec: PersistentVolumeClaimSpec, path:
 
 
 def check_claim_update(errors: FieldErrors, old: PersistentVolumeClaim, new: PersistentVolumeClaim) -> None:
-    """Check that only the size grows. The class and the volume may be filled in."""
+    """Check that only the size grows, or a bound claim gets other attributes. Class and volume may be filled in."""
     allowed = msgspec.structs.replace(new.spec, resources=old.spec.resources)
+    if old.status.phase == "Bound":
+        allowed = change(allowed, volume_attributes_class_name=old.spec.volume_attributes_class_name)
+    if old.status.current_volume_attributes_class_name and not new.spec.volume_attributes_class_name:
+        errors.forbidden("spec.volumeAttributesClassName", "cannot be unset once the volume has the attributes")
     if not old.spec.volume_name:
         allowed = msgspec.structs.replace(allowed, volume_name=old.spec.volume_name)
     if old.spec.storage_class_name is None:
         allowed = msgspec.structs.replace(allowed, storage_class_name=None)
     if allowed != old.spec:
         errors.forbidden(
-            "spec", "spec is immutable after creation except resources.requests, and storageClassName while it is unset"
+            "spec",
+            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims",
         )
     before, after = storage_of(old), storage_of(new)
     if before == after or not quantity.is_valid(after):

@@ -80,12 +80,15 @@ def bound_volume(volume: PersistentVolume, claim: PersistentVolumeClaim, now: da
 
 
 def bound_claim(claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
-    """Return the claim with the volume's name and capacity."""
+    """Return the claim with the volume's name. Later sizes and attributes of a CSI volume are told by its resizer."""
     annotations = {BIND_COMPLETED: "yes"} if claim.spec.volume_name else {BIND_COMPLETED: "yes", _BY_CONTROLLER: "yes"}
     claim = with_metadata(claim, annotations={**annotations, **claim.metadata.annotations})
-    status = msgspec.structs.replace(
-        claim.status, phase="Bound", access_modes=volume.spec.access_modes, capacity=volume.spec.capacity
-    )
+    status = msgspec.structs.replace(claim.status, phase="Bound", access_modes=volume.spec.access_modes)
+    if claim.status.phase != "Bound" or volume.spec.csi is None:
+        attributes = volume.spec.volume_attributes_class_name
+        status = msgspec.structs.replace(
+            status, capacity=volume.spec.capacity, current_volume_attributes_class_name=attributes
+        )
     spec = msgspec.structs.replace(claim.spec, volume_name=volume.metadata.name)
     return msgspec.structs.replace(claim, spec=spec, status=status)
 
@@ -302,6 +305,8 @@ def _unlike(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:
         return "storageClassName does not match"
     if (volume.spec.volume_mode or "Filesystem") != (claim.spec.volume_mode or "Filesystem"):
         return "incompatible volumeMode"
+    if (volume.spec.volume_attributes_class_name or "") != (claim.spec.volume_attributes_class_name or ""):
+        return "volumeAttributesClassName does not match"
     if not set(claim.spec.access_modes) <= set(volume.spec.access_modes):
         return "incompatible accessMode"
     if rules.capacity_bytes(volume) < rules.requested_bytes(claim):

@@ -166,6 +166,7 @@ RUN_POD = {
     "priorityClassName",
     "readinessGates",
     "topologySpreadConstraints",
+    "resourceClaims",
     "resources",
     "restartPolicy",
     "runtimeClassName",
