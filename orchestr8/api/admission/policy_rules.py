@@ -14,6 +14,7 @@ from orchestr8.api.admission.policies import (
     ValidatingAdmissionPolicy,
     ValidatingAdmissionPolicyBinding,
 )
+from orchestr8.api.admission.policy_types import check_changed_policy_types, check_policy_types
 from orchestr8.api.admission.webhooks import (
     EVERYTHING,
     POLICY_VARIABLES,
@@ -179,6 +180,8 @@ KINDS: tuple[Kind, ...] = (
         generation=True,
         defaults=default_policy,
         validate=check_policy,
+        validate_new=check_policy_types,
+        validate_update=check_changed_policy_types,
     ),
     Kind(
         cls=ValidatingAdmissionPolicyBinding,
@@ -195,6 +198,8 @@ KINDS: tuple[Kind, ...] = (
         generation=True,
         defaults=default_policy,
         validate=check_mutating_policy,
+        validate_new=check_policy_types,
+        validate_update=check_changed_policy_types,
     ),
     Kind(
         cls=MutatingAdmissionPolicyBinding,

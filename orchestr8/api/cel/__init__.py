@@ -5,6 +5,7 @@
 | engine.py | how others compile and evaluate an expression |
 | tokens.py, parser.py | how a text becomes a tree |
 | compiler.py | how a tree is checked and becomes a function |
+| declared.py, schema_types.py | what is known of a variable when an expression is written |
 | macros.py | what binds variables: all, exists, map, transformList ... |
 | values.py, access.py | which values there are and when they are equal; their fields and items |
 | cost.py | when an evaluation has taken too long |

@@ -1,16 +1,17 @@
 """Check the tree of an expression, and turn it into a function of its variables.
 
-Names and functions must exist, and a call must fit one of its function's overloads. Variables, fields and the items of
-lists and maps have the type dyn: their types are checked by the evaluation.
+Names and functions must exist, and a call must fit one of its function's overloads. What is not declared of variables,
+their fields and their items has the type dyn, and is checked by the evaluation.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
 from orchestr8.api.cel import access, cost, library, macros
+from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.macros import MACROS, Macro, Run, Variables
 from orchestr8.api.cel.names import unescaped
 from orchestr8.api.cel.parser import SyntaxNode, dotted_name
@@ -26,17 +27,19 @@ class Code(NamedTuple):
 
     run: Run
     type: str
+    declared: Declared = ANYTHING
 
 
 Scope = Mapping[str, Code]  # how each variable is read
 
 
-def compile_tree(tree: SyntaxNode, variables: Collection[str], makes_objects: bool) -> Code:
+def compile_tree(tree: SyntaxNode, variables: Mapping[str, Declared], makes_objects: bool) -> Code:
     """Compile a whole expression. Raises CompilationFailed.
 
     With ``makes_objects``, ``Object.spec{replicas: 3}`` and ``JSONPatch{op: "add"}`` are maps of their fields.
     """
-    return _Compiler(makes_objects).compile(tree, {name: Code(_reader(name), DYN) for name in variables})
+    scope = {name: _code(_reader(name), declared) for name, declared in variables.items()}
+    return _Compiler(makes_objects).compile(tree, scope)
 
 
 class _Compiler:
@@ -79,12 +82,18 @@ class _Compiler:
         container, field = self._container(node, scope), node.value
         read, run = access.item if node.kind == "field" else access.optional_item, container.run
         is_optional = node.kind == "optional_field" or container.type == Optional.TYPE
-        return Code(lambda variables: read(run(variables), field), Optional.TYPE if is_optional else DYN)
+        known = container.declared
+        declared = known.fields[field] if known.fields is not None else known.items or ANYTHING
+        return _code(
+            lambda variables: read(run(variables), field), Declared(Optional.TYPE) if is_optional else declared
+        )
 
     def _container(self, field: SyntaxNode, scope: Scope) -> Code:
         container = self.compile(field.children[0], scope)
         if container.type not in (DYN, "map", Optional.TYPE):
             raise CompilationFailed(f"type '{container.type}' does not support field selection", field.position)
+        if container.declared.fields is not None and field.value not in container.declared.fields:
+            raise CompilationFailed(f"undefined field '{field.value}'", field.position)
         return container
 
     def _has(self, field: SyntaxNode, scope: Scope) -> Code:
@@ -97,14 +106,11 @@ class _Compiler:
         return self._typed(node, scope, "bool")
 
     def _typed(self, node: SyntaxNode, scope: Scope, *expected: str) -> Run:
-        code = self.compile(node, scope)
-        if code.type not in (DYN, *expected):
-            raise CompilationFailed(f"expected type '{' or '.join(expected)}' but found '{code.type}'", node.position)
-        return code.run
+        return _expected(self.compile(node, scope), node, *expected).run
 
     def _choice(self, node: SyntaxNode, scope: Scope) -> Code:
         test = self._condition(node.children[0], scope)
-        (then, one), (otherwise, other) = (self.compile(each, scope) for each in node.children[1:])
+        (then, one, _), (otherwise, other, _) = (self.compile(each, scope) for each in node.children[1:])
         if one != other and not {one, other} & {DYN, "null_type"}:
             raise _no_overload(node, "_?_:_", ("bool", one, other))
         return Code(
@@ -175,6 +181,8 @@ class _Compiler:
         if not results or (name in ("_==_", "_!=_") and len(set(types) - {DYN, "null_type"}) > 1):
             raise _no_overload(node, name, types)
         run = _caller(name, is_method, [code.run for code in codes])
+        if name == "_[_]" and codes[0].declared.items is not None:
+            return _code(run, codes[0].declared.items)
         return Code(run, results.pop() if len(results) == 1 else DYN)
 
     # -- what binds variables, or leaves an argument out --------------------------------------------------------
@@ -192,8 +200,11 @@ class _Compiler:
         return slots, inner
 
     def _loop(self, macro: Macro, node: SyntaxNode, scope: Scope) -> Code:
-        container = self._typed(node.children[0], scope, "list", "map")
-        slots, inner = self._declare(node.children[1 : 1 + macro.variable_count], scope)
+        container, _, declared = _expected(self.compile(node.children[0], scope), node.children[0], "list", "map")
+        names = node.children[1 : 1 + macro.variable_count]
+        slots, inner = self._declare(names, scope)
+        if declared.items is not None and (declared.type == "list" or len(names) == 2):
+            inner[names[-1].value] = _code(itemgetter(slots[-1]), declared.items)
         before = self._nodes
         counts = self._condition(node.children[-2], inner) if macro.filters else None
         last = self._condition(node.children[-1], inner) if macro.tests else self.compile(node.children[-1], inner).run
@@ -217,7 +228,7 @@ class _Compiler:
                 variables[slot] = value.run(variables)
             return variables[slot]
 
-        body = self.compile(arguments[2], {**inner, arguments[0].value: Code(read, value.type)})
+        body = self.compile(arguments[2], {**inner, arguments[0].value: value._replace(run=read)})
 
         def run(variables: Variables) -> Any:
             variables.pop(slot, None)
@@ -251,6 +262,16 @@ class _Compiler:
             return wrap(transform(variables))
 
         return Code(run, Optional.TYPE)
+
+
+def _code(run: Run, declared: Declared) -> Code:
+    return Code(run, declared.type, declared)
+
+
+def _expected(code: Code, node: SyntaxNode, *types: str) -> Code:
+    if code.type not in (DYN, *types):
+        raise CompilationFailed(f"expected type '{' or '.join(types)}' but found '{code.type}'", node.position)
+    return code
 
 
 def _caller(name: str, is_method: bool, arguments: Sequence[Run]) -> Run:

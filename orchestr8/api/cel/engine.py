@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any
 
 from orchestr8.api.cel import cost
+from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.values import to_json
 from orchestr8.errors import BadRequest, Orchestr8Error
 
@@ -47,6 +48,19 @@ class Expression:
 @lru_cache(_COMPILED)
 def compile_expression(text: str, variables: tuple[str, ...], *, makes_objects: bool = False) -> Expression:
     """Compile an expression that may use the given variables. Raises BadRequest for text that is no such expression."""
+    return _compile(text, dict.fromkeys(variables, ANYTHING), makes_objects)
+
+
+def type_problem(text: str, variables: Mapping[str, Declared], result: str = "", *, makes_objects: bool = False) -> str:
+    """Return why an expression does not fit the types of its variables, or its value is no ``result``; or ""."""
+    try:
+        type_name = _compile(text, variables, makes_objects).type_name
+    except BadRequest as error:
+        return f"compilation failed: {error.message}"
+    return f"must evaluate to a {result}" if result and type_name not in (result.upper(), "DYN") else ""
+
+
+def _compile(text: str, variables: Mapping[str, Declared], makes_objects: bool) -> Expression:
     from orchestr8.api.cel.compiler import compile_tree
     from orchestr8.api.cel.parser import parse
     from orchestr8.api.cel.tokens import CompilationFailed

@@ -17,6 +17,7 @@ from orchestr8.api.custom.definition import (
     CustomResourceDefinitionVersion,
     storage_version,
 )
+from orchestr8.api.custom.rule_types import check_rule_types
 from orchestr8.api.custom.structural import check_schema, find
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import change, fill
@@ -79,6 +80,8 @@ def check_definition_update(errors: FieldErrors, old: CustomResourceDefinition, 
 
     They are found by group, kind and scope, and read in every version that they were ever stored in.
     """
+    if new.spec != old.spec:
+        check_rule_types(errors, new, old)
     if has_condition(old, "Established"):
         for field, before, after in (
             ("scope", old.spec.scope, new.spec.scope),
@@ -212,6 +215,7 @@ KINDS: tuple[Kind, ...] = (
         generation=True,
         defaults=default_definition,
         validate=check_definition,
+        validate_new=check_rule_types,
         validate_update=check_definition_update,
     ),
 )

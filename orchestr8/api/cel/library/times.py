@@ -97,11 +97,17 @@ def _later(time: Timestamp, nanos: int) -> Timestamp:
     return _timestamp(time.nanos + nanos, time.offset_seconds)
 
 
+def _no_duration(number: int) -> Duration:
+    """Fail as Kubernetes does, which declares this conversion and cannot carry it out."""
+    raise ValueError(f"type conversion error from 'int' to '{Duration.TYPE}'")
+
+
 FUNCTIONS: Functions = {
     "timestamp(string) timestamp": parse_timestamp,
     "timestamp(int) timestamp": lambda seconds: _timestamp(seconds * _SECOND),
     "timestamp(timestamp) timestamp": lambda time: time,
     "duration(string) duration": parse_duration,
+    "duration(int) duration": _no_duration,
     "duration(duration) duration": lambda duration: duration,
     "string(timestamp) string": timestamp_text,
     "string(duration) string": duration_text,

@@ -1,0 +1,62 @@
+"""Check that the expressions of an admission policy read only what is declared for them.
+
+As in Kubernetes, only expressions that are new are checked, so a stored policy can always be changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from orchestr8.api.admission.policies import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
+from orchestr8.api.admission.webhooks import POLICY_VARIABLES
+from orchestr8.api.cel.declared import ANYTHING, Declared
+from orchestr8.api.cel.engine import type_problem
+from orchestr8.api.field_errors import FieldErrors
+
+Policy = ValidatingAdmissionPolicy | MutatingAdmissionPolicy
+_TEXTS = ("name", "namespace", "__namespace__", "operation", "requestSubResource", "subResource", "uid")
+_PARTS = ("kind", "options", "requestKind", "requestResource", "resource", "userInfo")
+_REQUEST = Declared(
+    "map", {**dict.fromkeys(_TEXTS, Declared("string")), **dict.fromkeys(_PARTS, ANYTHING), "dryRun": Declared("bool")}
+)
+
+
+def check_policy_types(errors: FieldErrors, new: Policy) -> None:
+    _check(errors, new, set())
+
+
+def check_changed_policy_types(errors: FieldErrors, old: Policy, new: Policy) -> None:
+    _check(errors, new, {text for _, text, _, _ in _expressions(old)})
+
+
+def _check(errors: FieldErrors, policy: Policy, stored: set[str]) -> None:
+    if errors.causes:  # they would be named again
+        return
+    declared = dict.fromkeys(POLICY_VARIABLES, ANYTHING) | {"request": _REQUEST}
+    if policy.spec.param_kind is None:
+        del declared["params"]
+    for path, text, result, names in _expressions(policy):
+        if text and text not in stored:
+            variables = declared | {"variables": Declared("map", dict.fromkeys(names, ANYTHING))}
+            if problem := type_problem(text, variables, result, makes_objects=True):
+                errors.invalid(path, text, problem)
+
+
+def _expressions(policy: Policy) -> Iterator[tuple[str, str, str, Sequence[str]]]:
+    """Yield path, text, type of the result and the names of the policy's variables that may be read."""
+    names = [variable.name for variable in policy.spec.variables]
+    for index, variable in enumerate(policy.spec.variables):
+        yield f"spec.variables[{index}].expression", variable.expression, "", names[:index]
+    for index, condition in enumerate(policy.spec.match_conditions):
+        yield f"spec.matchConditions[{index}].expression", condition.expression, "bool", names
+    if isinstance(policy, ValidatingAdmissionPolicy):
+        for index, each in enumerate(policy.spec.validations):
+            yield f"spec.validations[{index}].expression", each.expression, "bool", names
+            yield f"spec.validations[{index}].messageExpression", each.message_expression or "", "string", names
+        for index, note in enumerate(policy.spec.audit_annotations):
+            yield f"spec.auditAnnotations[{index}].valueExpression", note.value_expression, "", names
+        return
+    for index, mutation in enumerate(policy.spec.mutations):
+        for field, part in (("applyConfiguration", mutation.apply_configuration), ("jsonPatch", mutation.json_patch)):
+            if part is not None:
+                yield f"spec.mutations[{index}].{field}.expression", part.expression or "", "", names

@@ -1,0 +1,57 @@
+"""Check the rules of a definition against the types of its schema.
+
+As in Kubernetes, only rules that are new are checked, so a stored definition can always be changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from orchestr8.api.cel.declared import Declared
+from orchestr8.api.cel.engine import type_problem
+from orchestr8.api.cel.schema_types import of_schema
+from orchestr8.api.cel.values import Optional
+from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps
+from orchestr8.api.field_errors import FieldErrors
+
+
+def check_rule_types(
+    errors: FieldErrors, new: CustomResourceDefinition, old: CustomResourceDefinition | None = None
+) -> None:
+    if errors.causes:  # they would be named again
+        return
+    stored = {
+        (rule.rule, rule.message_expression)
+        for _, schema, _ in (_with_rules(old) if old is not None else ())
+        for rule in schema.validations
+    }
+    for path, schema, is_root in _with_rules(new):
+        own = None
+        for index, rule in enumerate(schema.validations):
+            if (rule.rule, rule.message_expression) in stored:
+                continue
+            own = own or of_schema(schema, is_root=is_root)
+            variables = {"self": own, "oldSelf": Declared(Optional.TYPE) if rule.optional_old_self else own}
+            texts = (("rule", rule.rule, "bool"), ("messageExpression", rule.message_expression, "string"))
+            for field, text, result in texts:
+                if text and (problem := type_problem(text, variables, result)):
+                    errors.invalid(f"{path}.x-kubernetes-validations[{index}].{field}", text, problem)
+
+
+def _with_rules(definition: CustomResourceDefinition) -> Iterator[tuple[str, JSONSchemaProps, bool]]:
+    """Yield each schema that has rules, with its path and whether it is that of a whole object."""
+    for index, version in enumerate(definition.spec.versions):
+        if version.schema is not None and (root := version.schema.open_api_v3_schema) is not None:
+            for path, schema in _parts(root, f"spec.versions[{index}].schema.openAPIV3Schema"):
+                if schema.validations:
+                    yield path, schema, schema is root
+
+
+def _parts(schema: JSONSchemaProps, path: str) -> Iterator[tuple[str, JSONSchemaProps]]:
+    yield path, schema
+    for name, each in schema.properties.items():
+        yield from _parts(each, f"{path}.properties[{name}]")
+    if isinstance(schema.additional_properties, JSONSchemaProps):
+        yield from _parts(schema.additional_properties, f"{path}.additionalProperties")
+    if schema.items is not None:
+        yield from _parts(schema.items, f"{path}.items")
