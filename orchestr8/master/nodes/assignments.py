@@ -21,6 +21,7 @@ from orchestr8.api import codec
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
+from orchestr8.api.cluster.runtime_class import RuntimeClass
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.devices.node_devices import runs_claims
 from orchestr8.api.devices.pod_claims import claim_names
@@ -49,6 +50,7 @@ _TOLD_FIRST = (
     "PersistentVolume",
     "PersistentVolumeClaim",
     "ResourceClaim",
+    "RuntimeClass",
     "Service",
     "EndpointSlice",
     "PeerSet",
@@ -163,6 +165,9 @@ class NodeAssignments:
         if key.kind in ("NetworkPolicy", "PeerSet"):
             return self.policies.data(view, key)
         stored = view.stored(*key)
+        if stored is None and key.kind == "RuntimeClass" and key in self.refers_to:
+            # One without a handler keeps the pod from starting. Silence would not: older masters send no classes.
+            return codec.encode(RuntimeClass(metadata=ObjectMeta(name=key.name)))
         if stored is None:
             return None
         if key.kind == "Node":
@@ -203,6 +208,8 @@ def is_own_report(change: Change, reported: PodStatus) -> bool:
 def needed_objects(view: View, pod: Pod) -> frozenset[Key]:
     """Return what the pod names, and the volumes that its claims are bound to."""
     named = referenced_objects(pod)
+    if pod.spec.runtime_class_name:
+        named |= {Key("RuntimeClass", "", pod.spec.runtime_class_name)}
     claims = (view.get(PersistentVolumeClaim, *key[1:]) for key in named if key.kind == "PersistentVolumeClaim")
     bound = (claim.spec.volume_name for claim in claims if claim is not None and claim.spec.volume_name)
     return named | {Key("PersistentVolume", "", name) for name in bound}

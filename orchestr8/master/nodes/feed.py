@@ -117,7 +117,7 @@ class Feeds:
         if everybody or change.key.kind in ("PersistentVolume", "NetworkPolicy"):
             for feed in self._all():
                 feed.mark(change.key)
-        elif change.key.kind in ("ConfigMap", "Secret", "PersistentVolumeClaim", "ResourceClaim"):
+        elif change.key.kind in ("ConfigMap", "Secret", "PersistentVolumeClaim", "ResourceClaim", "RuntimeClass"):
             for feed in self._all():
                 if feed.assigned.is_needed(change.key):
                     feed.mark(change.key)

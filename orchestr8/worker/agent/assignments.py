@@ -48,6 +48,7 @@ KINDS = frozenset(
         "PersistentVolume",
         "PersistentVolumeClaim",
         "ResourceClaim",
+        "RuntimeClass",
         "Node",
         "Service",
         "EndpointSlice",

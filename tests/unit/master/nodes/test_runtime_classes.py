@@ -1,0 +1,29 @@
+"""Test that a node hears of the RuntimeClasses of its pods, also of one that is gone."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from orchestr8.api import codec
+from orchestr8.api.cluster.runtime_class import RuntimeClass
+from orchestr8.api.fields import change
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.master.nodes.assignments import NodeAssignments
+from orchestr8.store.command import Key
+from tests.unit.master.volumes.objects import node, pod
+from tests.unit.master.volumes.test_told import world
+
+
+def handlers(messages: list[dict[str, Any]]) -> list[str]:
+    told = (each for message in messages for each in (*message.get("objects", ()), *message.get("put", ())))
+    return [codec.decode("RuntimeClass", each["data"]).handler for each in told if each["kind"] == "RuntimeClass"]
+
+
+def test_a_node_is_told_the_class_of_its_pod_and_that_it_is_gone() -> None:
+    wanted = pod("here", on="w1")
+    kata, other = (RuntimeClass(metadata=ObjectMeta(name=name), handler=name) for name in ("kata", "other"))
+    made = world(node("w1"), kata, other, change(wanted, spec=change(wanted.spec, runtime_class_name="kata")))
+    assigned = NodeAssignments("w1")
+    assert handlers(assigned.full_state(made.view)) == ["kata"]
+    made.remove(kata)
+    assert handlers(assigned.changes(made.view, [Key("RuntimeClass", "", "kata")])) == [""]
