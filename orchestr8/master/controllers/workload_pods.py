@@ -15,6 +15,7 @@ from typing import Any
 from orchestr8.api import selectors
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, controller_of, owner_reference, with_metadata
+from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.master.controllers.object_state import is_active, is_controlled_by
 from orchestr8.names import NameGenerator
@@ -93,7 +94,7 @@ def pod_from_template(owner: Object, template: PodTemplateSpec) -> Pod:
         finalizers=template.metadata.finalizers,
         owner_references=(owner_reference(owner),),
     )
-    return apply_defaults(Pod(metadata=metadata, spec=template.spec))
+    return apply_defaults(Pod(metadata=metadata, spec=spec_with_annotated_profiles(template)))
 
 
 def with_generated_name(pod: Pod, names: NameGenerator) -> Pod:

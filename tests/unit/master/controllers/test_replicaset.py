@@ -226,6 +226,20 @@ def test_a_namespace_that_does_not_let_its_pods_in_is_said_and_asked_again():
     assert len(world.list(Pod)) == 1
 
 
+def test_an_app_armor_annotation_counts_as_the_field_for_pod_security_too():
+    world, pods = World(), template()
+    key = f"container.apparmor.security.beta.kubernetes.io/{pods.spec.containers[0].name}"
+    metadata = msgspec.structs.replace(pods.metadata, annotations={key: "unconfined"})
+    world.put(replica_set(replicas=1, template=msgspec.structs.replace(pods, metadata=metadata)))
+    namespace = world.get(Namespace, "default", "")
+    world.put(with_metadata(namespace, labels={"pod-security.kubernetes.io/enforce": "baseline"}))
+    assert "AppArmor" in world.step(replicaset.decide, WEB, world.names).events[0].message
+    world.put(with_metadata(namespace, labels={}))
+    settle(world)
+    (made,) = world.list(Pod)
+    assert made.spec.containers[0].security_context.app_armor_profile.type == "Unconfined"
+
+
 def test_pods_are_made_with_the_pull_secrets_of_their_account_and_not_without_that_account():
     world = World()
     pods = template()
