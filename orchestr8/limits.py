@@ -14,7 +14,8 @@ RPC_FRAME_BYTES_BEFORE_LOGIN = 64 * KIB  # a peer without a certificate may only
 RPC_MAX_ARRAY_ITEMS = 65_536  # msgpack: a 4 MiB frame of empty maps would grow 70-fold in memory
 RPC_MAX_MAP_ITEMS = 4_096
 RPC_MAX_DEPTH = 32
-RPC_STREAMS_PER_CONNECTION = 64
+RPC_STREAMS_PER_CONNECTION = 256
+RPC_STREAMS_UNANNOUNCED = 64  # all that the first release takes; a peer that takes more says so
 RPC_STREAM_WINDOW_MESSAGES = 64  # the sender waits when the other side has not read this many
 RPC_STREAM_WINDOW_BYTES = 1 * MIB  # 64 messages of 4 MiB would be 256 MiB a stream
 RPC_CALLS_IN_FLIGHT = 256
@@ -172,7 +173,7 @@ assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_B
 # A frame holds messages up to half an entry and one more, whose entry holds as much and one transaction more.
 assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
-assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_PER_CONNECTION
+assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_UNANNOUNCED
 assert HTTP_REQUESTS_PER_USER < PROPOSALS_IN_FLIGHT
 assert HTTP_STREAMS_PER_USER < HTTP_STREAMS_PER_NODE < HTTP_STREAMS_FREE < HTTP_CONNECTIONS
 assert 3 * HEARTBEAT_SECONDS <= NODE_LEASE_SECONDS

@@ -7,7 +7,8 @@ are ignored, so that a newer peer may add some. protocol.py explains the ids.
     RESULT id value                 FAULT id code message details    how the handler ended
     CANCEL id                       the opener gives up; no answer follows
     MESSAGE id value                EOF id           GRANT id messages bytes
-    PING 0      PONG 0              GOODBYE 0 code message details    why the connection ends
+    PING 0 streams    PONG 0        ``streams``, if it is there: how many the sender takes at once
+    GOODBYE 0 code message details  why the connection ends
 
 The decoder protects this process from a peer that sends nonsense. It checks the length before it reads the body, so a
 frame that is too long costs four bytes of memory. It also limits the number of containers in a body: msgpack turns one

@@ -70,6 +70,8 @@ class RpcProtocol:
         self._peer_calls: set[int] = set()
         self._streams: dict[int, StreamHalves] = {}
         self._own_streams = 0
+        self._own_streams_max = limits.RPC_STREAMS_UNANNOUNCED
+        self._has_announced = False
         self._heard = True
         self._pings = 0
         self._parting = False
@@ -82,7 +84,7 @@ class RpcProtocol:
 
     @property
     def may_open(self) -> bool:
-        return self._own_streams < limits.RPC_STREAMS_PER_CONNECTION
+        return self._own_streams < self._own_streams_max
 
     def call(self, method: str, params: Any, seconds: float) -> int:
         if not self.may_call:
@@ -95,7 +97,7 @@ class RpcProtocol:
 
     def open(self, method: str, params: Any) -> int:
         if not self.may_open:
-            raise LocalProtocolError(f"{limits.RPC_STREAMS_PER_CONNECTION} streams are open already")
+            raise LocalProtocolError(f"{self._own_streams_max} streams are open already")
         number = self._last_own_id + 1
         self._queue(encode([STREAM, number, method, params]))
         self._last_own_id = number
@@ -225,6 +227,9 @@ class RpcProtocol:
         if len(self._streams) - self._own_streams >= limits.RPC_STREAMS_PER_CONNECTION:
             raise RemoteProtocolError(f"more than {limits.RPC_STREAMS_PER_CONNECTION} streams at once")
         self._streams[number] = StreamHalves()
+        if not self._has_announced and 2 * (len(self._streams) - self._own_streams) > limits.RPC_STREAMS_UNANNOUNCED:
+            self._has_announced = True
+            self._queue(encode([PING, 0, limits.RPC_STREAMS_PER_CONNECTION]))
         return StreamOpened(number, method, params)
 
     def _on_result(self, number: int, frame: list[Any], size: int) -> Event | None:
@@ -270,6 +275,8 @@ class RpcProtocol:
         self._control_bytes += len(_PONG_FRAME)
         if self._control_bytes > limits.RPC_CONTROL_BYTES:
             raise RemoteProtocolError("the other side pings and does not read the answers")
+        if len(frame) > 2 and type(frame[2]) is int:
+            self._own_streams_max = min(max(frame[2], self._own_streams_max), limits.RPC_STREAMS_PER_CONNECTION)
         self._queue(_PONG_FRAME)
 
     def _on_pong(self, number: int, frame: list[Any], size: int) -> None:

@@ -186,10 +186,14 @@ class StreamResponse(msgspec.Struct, frozen=True):
 
 
 class Relay(msgspec.Struct, frozen=True):
-    """Write the response of another server: ``begin`` takes its status and headers once, ``send`` its body."""
+    """Write the response of another server: ``begin`` takes its status and headers once, ``send`` its body.
+
+    ``switch`` takes the headers of a 101 instead, and returns the client's connection as plain bytes.
+    """
 
     begin: Callable[[int, Headers], Awaitable[None]]
     send: Send
+    switch: Callable[[Headers], Awaitable[ClientSocket]] | None = None
 
 
 class RelayedResponse(msgspec.Struct, frozen=True):

@@ -385,7 +385,7 @@ async def test_more_streams_than_may_be_open_wait_their_turn(autojump_clock):
         async with trio.open_nursery() as nursery:
             for _ in range(limits.RPC_STREAMS_PER_CONNECTION + 1):
                 nursery.start_soon(use)
-    assert trio.current_time() >= 2
+    assert 2 <= trio.current_time() < 3, "all but the last were open at once"
 
 
 async def test_garbage_is_answered_with_the_reason_and_the_connection_closed(autojump_clock):

@@ -26,6 +26,18 @@ def test_a_call_is_answered_under_the_id_of_its_caller():
     assert carry(server, client) == [wire.ResultReceived(number, "yes")]
 
 
+@pytest.mark.parametrize("announces", [False, True])
+def test_more_streams_than_the_first_release_takes_are_opened_only_after_the_peer_has_said_so(announces):
+    client, server, opened = RpcProtocol(), RpcProtocol(), 0
+    while client.may_open:
+        client.open("tail", None)
+        opened += 1
+        carry(client, server)
+        if announces:
+            carry(server, client)
+    assert opened == (limits.RPC_STREAMS_PER_CONNECTION if announces else 64)
+
+
 def test_both_sides_use_the_same_numbers_without_confusion():
     client, server = RpcProtocol(), RpcProtocol()
     client_id, server_id = client.call("a", None, 1), server.call("b", None, 1)

@@ -13,9 +13,18 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.apiserver.messages import ClientGone, EagerSend, Headers, Relay, RelayedResponse, StreamResponse
+from orchestr8.master.apiserver.messages import (
+    ClientGone,
+    ClientSocket,
+    EagerSend,
+    Headers,
+    Relay,
+    RelayedResponse,
+    StreamResponse,
+)
 from orchestr8.master.apiserver.transport.client_stream import ClientStream
 from orchestr8.master.apiserver.transport.headers import response_head
+from orchestr8.master.apiserver.transport.websocket import RawSocket
 
 
 class StreamWriter:
@@ -40,11 +49,11 @@ class StreamWriter:
         response = self._response
         with until_stopped as scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._notice_leaving, scope)
                 try:
                     if isinstance(response, RelayedResponse):
-                        await response.run(Relay(self._begin, self._send))
+                        await response.run(self._relay(nursery, scope))
                     else:
+                        nursery.start_soon(self._notice_leaving, scope)
                         self._head = response.status, (("content-type", response.content_type), *response.headers)
                         await response.run(EagerSend(self._send, self._offer))
                 except (Orchestr8Error, ClientGone) as error:
@@ -54,10 +63,30 @@ class StreamWriter:
             raise ClientGone
         if isinstance(self._failure, Orchestr8Error) and self._http.our_state is h11.SEND_RESPONSE:
             return self._failure
-        if self._failure is not None:
+        if self._failure is not None or self._http.our_state is h11.SWITCHED_PROTOCOL:
             raise ClientGone  # a response that breaks off must not look complete
         await self._client.send(self._take_head() + (self._http.send(h11.EndOfMessage()) or b""))
         return None
+
+    def _relay(self, nursery: trio.Nursery, scope: trio.CancelScope) -> Relay:
+        """Return the relay, and notice the client's departure until the other server takes over the connection."""
+        listening, has_stopped = trio.CancelScope(), trio.Event()
+
+        async def listen() -> None:
+            with listening:
+                await self._notice_leaving(scope)
+            has_stopped.set()
+
+        async def switch(headers: Headers) -> ClientSocket:
+            listening.cancel()
+            await has_stopped.wait()
+            encoded = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+            head = h11.InformationalResponse(status_code=101, headers=encoded, reason="Switching Protocols")
+            await self._client.send(self._http.send(head) or b"")
+            return RawSocket(self._http.trailing_data[0], self._client.receive, self._client.send)
+
+        nursery.start_soon(listen)
+        return Relay(self._begin, self._send, switch)
 
     def _take_head(self) -> bytes:
         head, self._head = self._head, None
