@@ -272,7 +272,7 @@ def test_a_share_is_mounted_by_the_hosts_own_helper_and_let_go_with_the_pod(clus
     worker.run(["umount", "/usr/sbin"])
 
 
-def test_what_is_not_carried_out_is_refused_with_a_reason(cluster: Cluster, here: Space) -> None:
+def test_what_is_not_carried_out_is_named_and_keeps_the_pod_from_starting(cluster: Cluster, here: Space) -> None:
     disk = {"name": "v", "fc": {"wwids": ["1"]}}
     wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [disk]}}
     file = cluster.lab.folder / "refused.json"
@@ -280,4 +280,10 @@ def test_what_is_not_carried_out_is_refused_with_a_reason(cluster: Cluster, here
     output = cluster.lab.outside(
         ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"kubectl create -n {here.name} -f {file} 2>&1; true"]
     )
-    assert "spec.volumes[0].fc" in output and "not supported" in output
+    assert "Warning: spec.volumes[0].fc: not supported" in output and "created" in output
+    here.pod_when("refused", "says why it waits", lambda waiting: "not mounted here" in json.dumps(waiting["status"]))
+    here.delete("Pod", "refused")
+    tuned = {"sysctls": [{"name": "net.core.somaxconn", "value": "1024"}]}
+    here.create(pod("tuned", securityContext=tuned))
+    here.pod_when("tuned", "is rejected", lambda rejected: rejected["status"].get("reason") == "SysctlForbidden")
+    here.delete("Pod", "tuned")
