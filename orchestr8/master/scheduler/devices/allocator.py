@@ -23,8 +23,8 @@ from orchestr8.master.scheduler.devices.index import DeviceIndex, PublishedDevic
 from orchestr8.master.scheduler.devices.selectors import AllocationFailed, Selectors, Wish, attribute, is_tolerated
 
 _POD_REQUESTS_MAX = 256  # the search is a recursion over them
-# Devices looked at for one pod: on all nodes together (some 100 ms), and what each node gets whatever others took.
-_POD_STEPS, _NODE_STEPS_MIN = 50_000, 500
+# Devices looked at for one pod: on all nodes together, and what each node gets whatever others took.
+_POD_STEPS, _NODE_STEPS_MIN = 10_000, 500
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,3 +233,16 @@ async def test_selectors_that_are_costly_for_each_device_are_given_up(autojump_c
     async with scheduler(*with_gpus("a", 128), *by_claim("p", costly)) as store:
         await trio.sleep(1)
         assert "the selectors cost too much for this many devices" in scheduled(store, "p").message
+
+
+async def test_devices_differ_where_they_must_and_have_the_capacity_asked_for(autojump_clock: trio.abc.Clock) -> None:
+    devices = [
+        {"name": f"d{number}", "attributes": {"bus": {"int": bus}}, "capacity": {"memory": {"value": memory}}}
+        for number, (bus, memory) in enumerate(((0, "1Gi"), (1, "8Gi"), (1, "8Gi"), (2, "4Gi")))
+    ]
+    request = exactly("r", OTHER, count=2, capacity={"requests": {"memory": "4Gi"}})
+    asked = claim("p", request, constraints=[{"distinctAttribute": f"{OTHER}/bus"}])
+    written = (resource_slice("s", OTHER, devices, nodeName="a"), device_class(OTHER), asked, claiming_pod("p", "p"))
+    async with scheduler(*with_gpus("a", 1), *map(stored, written)) as store:
+        await trio.sleep(1)
+        assert given(store) == [("s", "d1"), ("s", "d3")]

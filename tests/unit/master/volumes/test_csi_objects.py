@@ -18,6 +18,8 @@ from tests.unit.master.scheduler.cluster import node as labelled_node
 from tests.unit.master.scheduler.devices import stored
 from tests.unit.master.scheduler.test_loop import nodes_of, scheduler
 from tests.unit.master.volumes.objects import claim, node, volume
+from tests.unit.master.volumes.test_binding import bind
+from tests.unit.master.volumes.test_lifecycle import world
 
 
 async def test_a_pod_waits_for_its_driver_and_then_for_a_place_among_its_volumes(
@@ -84,3 +86,14 @@ def test_a_claim_gets_only_a_volume_with_its_attributes_class() -> None:
     asks = claim(of="")
     asks_fast = change(asks, spec=change(asks.spec, volume_attributes_class_name="fast"))
     assert [volume_matching.smallest_match((plain, fast), each) for each in (asks, asks_fast)] == [plain, fast]
+
+
+def test_a_bound_claim_keeps_its_size_and_attributes_until_the_resizer_tells_others() -> None:
+    asks, disk = claim(of=""), volume("disk")
+    source = {"host_path": None, "csi": {"driver": "d", "volumeHandle": "1"}}
+    slow = {"volume_attributes_class_name": "slow"}
+    made = world(change(asks, spec=change(asks.spec, **slow)), change(disk, spec=change(disk.spec, **source, **slow)))
+    made.change(disk, spec={"capacity": {"storage": "2Gi"}, "volume_attributes_class_name": "fast"})
+    bind(made)
+    status = made.get(type(asks), "data").status
+    assert (status.capacity, status.current_volume_attributes_class_name) == ({"storage": "1Gi"}, "slow")
