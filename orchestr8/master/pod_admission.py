@@ -12,8 +12,11 @@ from __future__ import annotations
 
 import msgspec
 
+from orchestr8.api import kinds
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.priority import PREEMPTION_POLICIES, SYSTEM_CLASSES, PriorityClass
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
+from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.config import Namespace, ServiceAccount
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.fields import change
@@ -28,6 +31,7 @@ from orchestr8.master.namespace_limits.quota_enforcement import has_limits, limi
 from orchestr8.store.view import View
 
 _ACCOUNT = "default"
+_TRUSTING_VERSION = "v0.1.0"
 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
@@ -48,6 +52,14 @@ def refusal_reason(spec: PodSpec, namespace: str, view: View) -> str:
         or security_problem(spec, namespace, view, "enforce")
         or _out_of_bounds(spec, namespace, view)
     )
+
+
+def refuses_unsupported(view: View) -> bool:
+    """Return whether what no node carries out is refused at once: in a hardened cluster, and beside the version before
+    this one, which relies on that."""
+    versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
+    is_hardened = settings.cluster_settings(view).spec.security.defaults == HARDENED
+    return is_hardened or view.level < kinds.LEVEL or _TRUSTING_VERSION in versions
 
 
 def missing_account(spec: PodSpec, namespace: str, view: View) -> str:
@@ -126,7 +138,7 @@ def runtime_class_problem(spec: PodSpec, view: View) -> str:
             return f'pod rejected: RuntimeClass "{name}" not found'
         message = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
         return message if spec.overhead else ""
-    if runtime_class.handler not in HANDLERS:
+    if runtime_class.handler not in HANDLERS and refuses_unsupported(view):
         return (
             f'pod rejected: no node has the runtime "{runtime_class.handler}" of RuntimeClass "{name}": containers run'
             f" with the host's own ({' or '.join(HANDLERS)})"

@@ -1,6 +1,6 @@
 """Define RuntimeClass: a name for what runs containers. Source: the Kubernetes API reference, node.k8s.io/v1.
 
-Nodes run every container with the host's own OCI runtime. A class that names another is kept, and its pods are refused.
+Nodes run every container with the host's own OCI runtime. A class that names another is kept; its pods never start.
 """
 
 from __future__ import annotations

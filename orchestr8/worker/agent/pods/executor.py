@@ -11,6 +11,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
+from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import LimitExceeded, Unavailable
 from orchestr8.logs import get_logger
@@ -146,6 +147,7 @@ class PodSteps:
                 sandbox = await self._context.runtime.start_sandbox(sandbox_id)
                 since = self._context.clock.monotonic_seconds()
                 return lambda now: msgspec.structs.replace(now, sandbox=sandbox, sandbox_since=since)
+            self._check_runtime(pod)
             ips = self._addresses(pod)
             spec = SandboxSpec(
                 pod_uid=self._uid,
@@ -168,6 +170,15 @@ class PodSteps:
                     return self._adopted(pod, existing)
             return self.problem(pod, "FailedCreatePodSandBox", error.message)
         return lambda now: msgspec.structs.replace(now, sandbox=created, ips=ips)
+
+    def _check_runtime(self, pod: Pod) -> None:
+        """Raise ConfigMissing unless the pod may run with the host's own runtime. Older masters send no RuntimeClass,
+        and admit no pod of another runtime."""
+        name = pod.spec.runtime_class_name or ""
+        found = self._context.assignments().objects.get(("RuntimeClass", "", name))
+        if isinstance(found, RuntimeClass) and found.handler not in HANDLERS:
+            unknown = f'no runtime for "{found.handler}" is configured: containers run with {" or ".join(HANDLERS)}'
+            raise ConfigMissing(unknown if found.handler else f'RuntimeClass "{name}" not found')
 
     def _adopted(self, pod: Pod, sandbox: Sandbox) -> ObservedChange:
         seconds = self._context.clock.monotonic_seconds()

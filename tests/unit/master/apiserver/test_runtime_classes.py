@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from orchestr8.api import codec
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import PODS, pod
+from tests.unit.master.apiserver.test_unsupported import HARDENED
 
 CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 ON_SSD = {"key": "disk", "operator": "Exists"}
@@ -15,7 +17,7 @@ ON_SSD = {"key": "disk", "operator": "Exists"}
 
 async def _with_classes(api: Api) -> None:
     rich = {
-        "handler": "crun",
+        "handler": "test-handler",
         "overhead": {"podFixed": {"cpu": "10m"}},
         "scheduling": {"nodeSelector": {"disk": "ssd"}, "tolerations": [ON_SSD]},
     }
@@ -38,7 +40,6 @@ async def test_a_pod_gets_what_its_class_says(api: Api) -> None:
     ("spec", "why"),
     [
         ({"runtimeClassName": "none"}, 'RuntimeClass "none" not found'),
-        ({"runtimeClassName": "kata"}, 'no node has the runtime "kata"'),
         ({"runtimeClassName": "rich", "overhead": {"cpu": "1"}}, "Overhead doesn't match"),
         ({"runtimeClassName": "plain", "overhead": {"cpu": "1"}}, "Overhead doesn't match"),
         ({"overhead": {"cpu": "1"}}, "Overhead set without"),
@@ -56,8 +57,15 @@ async def test_a_pod_is_refused_with_words(api: Api, spec: dict[str, Any], why: 
 )
 async def test_a_class_is_good_for_pods_until_it_is_deleted(api: Api) -> None:
     await _with_classes(api)
-    made = await api.made("POST", PODS, pod(runtimeClassName="plain"))
+    made = await api.made("POST", PODS, pod(runtimeClassName="kata"))
     assert "overhead" not in made["spec"]
-    await api.made("DELETE", f"{CLASSES}/plain")
-    refused = await api.call("POST", PODS, pod("q", runtimeClassName="plain"))
-    assert refused.status == 403 and 'RuntimeClass "plain" not found' in refused.value["message"]
+    await api.made("DELETE", f"{CLASSES}/kata")
+    refused = await api.call("POST", PODS, pod("q", runtimeClassName="kata"))
+    assert refused.status == 403 and 'RuntimeClass "kata" not found' in refused.value["message"]
+
+
+async def test_another_runtime_is_refused_where_nodes_cannot_be_left_to_do_so(api: Api) -> None:
+    await _with_classes(api)
+    api.store.put(codec.from_builtins("ClusterSettings", HARDENED))
+    refused = await api.call("POST", PODS, pod(runtimeClassName="kata"))
+    assert refused.status == 403 and 'no node has the runtime "kata"' in refused.value["message"]
