@@ -118,7 +118,7 @@ def _projected(
     elif (certificate := source.pod_certificate) is not None:
         contents, owner = {path: context.tokens[volume, path] for path in certificate.paths.values()}, certificate.user
     else:
-        raise VolumeFailed(f"volume {volume!r} has a source that this node does not know")
+        return {}
     owner = next((each for each in (owner, user, _only_user(context.pod)) if each is not None), None)
     mode = _or(mode, DEFAULT_FILE_MODE) if owner is None and fs_group(context.pod) is None else _OWNER_ALONE
     return {
