@@ -33,7 +33,7 @@ from orchestr8.pki.files import TlsIdentity
 AGGREGATOR = Identity("system:kube-aggregator", ("system:masters",))
 # Of one master to one APIService. Each takes a stream to the server's worker, and logs and exec need some too.
 REQUESTS_AT_ONCE = 16
-WATCHES_AT_ONCE = 24
+WATCHES_AT_ONCE = 160  # with WebSockets: three for each of 50 nodes, and some for controllers
 assert REQUESTS_AT_ONCE + WATCHES_AT_ONCE < limits.RPC_STREAMS_PER_CONNECTION
 _ANSWER_SECONDS = 60.0  # Kubernetes' time for a request
 _OWN_ANSWER_BYTES = 16 * limits.MIB  # prometheus-adapter lists every metric as a resource
@@ -88,7 +88,7 @@ class ExtensionClient:
         most = WATCHES_AT_ONCE if watch else REQUESTS_AT_ONCE
         limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(most))
         if watch and not limiter.available_tokens:
-            raise TooManyRequests(f"this master passes on {most} watches to {name} at most: close some")
+            raise TooManyRequests(f"this master passes on {most} watches and WebSockets to {name} at most: close some")
         try:
             tls = _tls(self._identity, spec.ca_bundle, bool(spec.insecure_skip_tls_verify))
             with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:

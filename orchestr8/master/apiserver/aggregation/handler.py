@@ -22,7 +22,8 @@ from orchestr8.master.apiserver.aggregation.documents import RemoteVersion, by_p
 from orchestr8.master.apiserver.aggregation.requests import attributes, remote_services
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
-from orchestr8.master.apiserver.messages import HttpError, RelayedResponse, Request, Response
+from orchestr8.master.apiserver.messages import RelayedResponse, Request, Response
+from orchestr8.master.apiserver.verbs.proxy.headers import asks_to_switch
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.controllers.api_services import group_version
@@ -76,9 +77,7 @@ class Aggregator:
             raise unavailable(
                 f"service unavailable: `kubectl describe apiservice {api_service.metadata.name}` says why"
             )
-        if request.upgrade or request.spdy:
-            raise HttpError(400, "BadRequest", "WebSockets and SPDY are not passed on to aggregated API servers")
-        lasts = needed.verb == "watch" or request.query.flag("follow")
+        lasts = asks_to_switch(request) or needed.verb == "watch" or request.query.flag("follow")
         return RelayedResponse(partial(self._client.pass_on, api_service, request, watch=lasts))
 
     async def _remote_versions(self) -> tuple[RemoteVersion, ...]:

@@ -1,4 +1,7 @@
-"""Send one HTTP request over an open stream and relay the response in chunks: no more is read than the client takes."""
+"""Send one HTTP request over an open stream and relay the response in chunks: no more is read than the client takes.
+
+When the server switches protocols, as for a WebSocket, bytes are copied both ways until one side closes.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.apiserver.messages import ClientGone, Relay
+from orchestr8.master.apiserver.messages import ClientGone, ClientSocket, Relay
 from orchestr8.master.apiserver.verbs.proxy import headers as fronts
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
@@ -56,6 +59,24 @@ async def exchange(
         raise failure
 
 
+async def _copy_both_ways(stream: trio.abc.Stream, early: bytes, client: ClientSocket) -> None:
+    """Copy until either side closes or breaks. ``early`` has what the server sent right after its headers."""
+
+    async def inward() -> None:
+        with suppress(Orchestr8Error, ClientGone, trio.BrokenResourceError):
+            while (data := await client.receive()) is not None:
+                await stream.send_all(data)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(inward)
+        with suppress(Orchestr8Error, ClientGone, trio.BrokenResourceError):
+            while data := early or bytes(await stream.receive_some(_READ_BYTES)):
+                early = b""
+                await client.send(data)
+        nursery.cancel_scope.cancel()
+
+
 async def _relay_response(
     stream: trio.abc.Stream, http: h11.Connection, relay: Relay, addresses: AddressRewriter | None
 ) -> None:
@@ -64,6 +85,13 @@ async def _relay_response(
         match event := http.next_event():
             case h11.NEED_DATA:
                 http.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
+            case h11.InformationalResponse(status_code=101):
+                assert relay.switch is not None  # h11 lets a 101 through only if the client has asked for it
+                headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
+                agreed = (("connection", "Upgrade"), *(each for each in headers if each[0] == "upgrade"))
+                client = await relay.switch((*agreed, *fronts.client_response_headers(headers, None, rewritten=False)))
+                await _copy_both_ways(stream, http.trailing_data[0], client)
+                return
             case h11.Response():
                 headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
                 rewriter = (

@@ -25,7 +25,6 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
     TEXT,
-    HttpError,
     Relay,
     RelayedResponse,
     Request,
@@ -60,8 +59,6 @@ class ProxyHandler:
 
         Raises NotFound (the pod or Service), BadRequest (an invalid name) and HttpError 503 (nothing serves there).
         """
-        if request.upgrade:
-            raise HttpError(400, "BadRequest", "WebSockets are not proxied: use port-forward")
         proxied_name = parse_proxy_target(target.name)
         obj = (await writes.find_stored(self._deps, msgspec.structs.replace(target, name=proxied_name.name))).obj
         if isinstance(obj, Node):
@@ -69,7 +66,8 @@ class ProxyHandler:
         backend = self._backend(obj, proxied_name)
         prefix, path = map(fronts.quote_path, split_proxy_path(request.path))
         query = f"?{request.query.raw}" if request.query.raw else ""
-        if not path and request.method in ("GET", "HEAD"):  # otherwise relative links would miss the pod
+        # Without the slash, relative links would miss the pod.
+        if not path and request.method in ("GET", "HEAD") and not fronts.asks_to_switch(request):
             return Response(301, content_type=TEXT, headers=(("location", f"{prefix}/{query}"),))
         head = h11.Request(
             method=request.method,

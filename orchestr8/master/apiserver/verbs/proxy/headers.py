@@ -82,7 +82,15 @@ def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]
     if forwarded_for:
         yield "x-forwarded-for", ", ".join(forwarded_for)
     yield "x-forwarded-uri", quote_path(request.path)
-    yield "connection", "close"
+    if asks_to_switch(request):
+        yield from (("connection", "Upgrade"), ("upgrade", headers["upgrade"]))
+    else:
+        yield "connection", "close"
+
+
+def asks_to_switch(request: Request) -> bool:
+    """Return whether the client wants a WebSocket or SPDY."""
+    return request.upgrade or request.spdy
 
 
 def client_response_headers(
