@@ -11,18 +11,27 @@ from orchestr8.api import kinds
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.unsupported_fields import find_unsupported
+from orchestr8.errors import Cause
 from orchestr8.master import settings
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.store.view import View
 
 _TRUSTING_VERSION = "v0.1.0"
+_CLAIMS_TOO_EARLY = Cause(
+    "spec.resourceClaims",
+    "Forbidden: an older master would start the pod without its devices: upgrade all masters, and create the"
+    " ResourceClaim or its template first",
+    "FieldValueForbidden",
+)
 
 
 def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
     """Return a warning for each such field of a new or changed spec. Raises Invalid."""
     if not request.spec_changed or request.target.subresource not in ("", "ephemeralcontainers"):
         return ()
+    if request.view.level < kinds.LEVEL and (spec := request.pod_spec) is not None and spec.resource_claims:
+        raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
     warnings, obstacles = find_unsupported(request.new)
     if obstacles and _must_refuse(request.view):
         raise_invalid(request.target, request.name, obstacles)

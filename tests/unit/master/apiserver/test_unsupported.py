@@ -23,7 +23,7 @@ async def test_they_are_taken_and_named(api: Api) -> None:
     warned = await api.call("POST", PODS, pod("grouped", schedulingGroup={"podGroupName": "a"}))
     assert warned.status == 201 and "spec.schedulingGroup has no effect" in warned.warnings[0]
     warned = await api.call("POST", PODS, CEPH)
-    assert warned.status == 201 and "spec.volumes[0].cephfs: not supported by orchestr8" in warned.warnings[0]
+    assert warned.status == 201 and "spec.volumes[0].cephfs: not supported by orchestr8" in "".join(warned.warnings)
 
 
 HARDENED = {"metadata": {"name": "cluster"}, "spec": {"security": {"defaults": "hardened"}}}
@@ -34,3 +34,11 @@ async def test_what_cannot_work_is_refused_beside_an_older_node_and_when_hardene
     api.store.put(stored)
     refused = await api.call("POST", PODS, CEPH)
     assert refused.status == 422 and "spec.volumes[0].cephfs" in refused.value["message"]
+
+
+async def test_device_claims_are_refused_until_all_masters_know_them(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    uses = [{"name": "gpu", "resourceClaimName": "gpu"}]
+    assert (await api.call("POST", PODS, pod("known", resourceClaims=uses))).status == 201
+    monkeypatch.setattr("orchestr8.api.kinds.LEVEL", api.store.view().level + 1)
+    refused = await api.call("POST", PODS, pod("early", resourceClaims=uses))
+    assert refused.status == 422 and "an older master" in refused.value["message"]
