@@ -8,16 +8,12 @@ the API's refusal, and would run a pod without its isolation or give an empty fo
 from __future__ import annotations
 
 from orchestr8.api import kinds
-from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause
-from orchestr8.master import settings
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
-from orchestr8.store.view import View
+from orchestr8.master.pod_admission import refuses_unsupported
 
-_TRUSTING_VERSION = "v0.1.0"
 _CLAIMS_TOO_EARLY = Cause(
     "spec.resourceClaims",
     "Forbidden: an older master would start the pod without its devices: upgrade all masters, and create the"
@@ -33,12 +29,6 @@ def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
     if request.view.level < kinds.LEVEL and (spec := request.pod_spec) is not None and spec.resource_claims:
         raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
     warnings, obstacles = find_unsupported(request.new)
-    if obstacles and _must_refuse(request.view):
+    if obstacles and refuses_unsupported(request.view):
         raise_invalid(request.target, request.name, obstacles)
     return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in obstacles))
-
-
-def _must_refuse(view: View) -> bool:
-    versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
-    is_hardened = settings.cluster_settings(view).spec.security.defaults == HARDENED
-    return is_hardened or view.level < kinds.LEVEL or _TRUSTING_VERSION in versions
