@@ -41,6 +41,11 @@ def object_warnings(obj: Object, *, is_new: bool) -> Iterator[str]:
             yield from _claim_warnings(obj.spec, "spec")
         case PersistentVolume():
             yield from driver_warnings(obj.spec, "spec")
+            if obj.spec.persistent_volume_reclaim_policy == "Recycle":
+                yield (
+                    "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated."
+                    " Instead, the recommended approach is to use dynamic provisioning."
+                )
         case CustomResourceDefinition():
             yield from format_warnings(obj)
         case Secret() if obj.type == TLS_SECRET:

@@ -1,0 +1,12 @@
+"""Test that a volume which is to be recycled is taken with Kubernetes' warning."""
+
+from __future__ import annotations
+
+from tests.kubernetes.manifests import with_spec
+from tests.kubernetes.yardstick import Yardstick, unknown_differences
+
+
+async def test_the_recycle_policy_is_named_as_outdated(both: Yardstick) -> None:
+    volume = with_spec("PersistentVolume", metadata={"name": "recycled"}, persistentVolumeReclaimPolicy="Recycle")
+    theirs, ours = await both.ask("POST", "/api/v1/persistentvolumes?dryRun=All", volume.body)
+    assert theirs.warnings and not unknown_differences(volume.kind, theirs, ours)
