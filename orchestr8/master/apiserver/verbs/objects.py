@@ -169,8 +169,7 @@ class ObjectHandler:
         def propose(old: Object) -> Object:
             if not names_managers:
                 old = with_metadata(old, managed_fields=())
-            value = patches.apply_patch(content_type, *local_conversion.patch_base(target, old), body.value)
-            new, unknown = local_conversion.read_request_object(target, value)
+            new, unknown = local_conversion.read_patched(target, old, content_type, body.value)
             warnings.update(options.unknown_field_warnings(target.kind, unknown, body.duplicates))
             return new  # type: ignore[no-any-return]
 

@@ -16,10 +16,10 @@ from typing import Any, TypeGuard
 import msgspec
 
 from orchestr8.api import codec, kinds
+from orchestr8.api import patch as patches
 from orchestr8.api.custom.kind import ANY_OBJECT, CustomKind
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.custom.pruning import HEAD, fill_defaults, prune
-from orchestr8.api.fields import ApiStruct
 from orchestr8.api.kind import Conversion, Kind
 from orchestr8.api.meta import Object
 from orchestr8.errors import BadRequest
@@ -148,12 +148,25 @@ def _to_stored(target: ResourceTarget, value: dict[str, Any]) -> dict[str, Any]:
     return {**target.requested_kind.conversion.to_stored(value), "apiVersion": target.kind.api_version}
 
 
-def patch_base(target: ResourceTarget, obj: Any) -> tuple[type[ApiStruct], dict[str, Any]]:
-    """Return the model of the client's version and the object in it, to which the client's patch applies."""
-    value = codec.to_builtins(obj)
-    if target.requested_kind is None:
-        return target.kind.cls, value
-    return target.requested_kind.cls, _in_requested_version(target.requested_kind, value)
+def read_patched(target: ResourceTarget, old: Any, content_type: str, patch: Any) -> tuple[Any, list[str]]:
+    """Return ``old`` changed by a client's patch, like ``read_request_object``. Raises BadRequest and Invalid."""
+    if target.requested_kind is not None:
+        base = _in_requested_version(target.requested_kind, codec.to_builtins(old))
+        return read_request_object(target, patches.apply_patch(content_type, target.requested_kind.cls, base, patch))
+    untouched = _untouched_parts(old, patch)
+    rest = msgspec.structs.replace(old, **{name: getattr(type(old)(), name) for name in untouched})
+    value = patches.apply_patch(content_type, target.kind.cls, codec.to_builtins(rest), patch)
+    new, unknown = decode_object(target.kind, value)
+    return msgspec.structs.replace(new, **untouched), unknown
+
+
+def _untouched_parts(old: Any, patch: Any) -> dict[str, Any]:
+    """Return spec and status unless the patch may change them: they need not be converted to JSON and back."""
+    if isinstance(old, CustomObject) or not isinstance(patch, dict) or any(name.startswith("$") for name in patch):
+        return {}
+    return {
+        name: getattr(old, name) for name in ("spec", "status") if name in old.__struct_fields__ and name not in patch
+    }
 
 
 def translate_response(target: ResourceTarget, response: AnyResponse) -> AnyResponse:

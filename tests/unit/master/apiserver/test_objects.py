@@ -268,6 +268,24 @@ async def test_three_patches(api: Api) -> None:
     assert strict.status == 400 and "spec.replicaas" in strict.value["message"]
 
 
+@pytest.mark.parametrize("content_type", [MERGE, STRATEGIC])
+async def test_a_patch_changes_the_parts_that_it_names_and_no_others(api: Api, content_type: str) -> None:
+    await api.made("POST", DEPLOYMENTS, deployment())
+    path = f"{DEPLOYMENTS}/web"
+    before = await api.made("PATCH", f"{path}/status", {"status": {"replicas": 2}}, content_type=content_type)
+    labelled = await api.made("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=content_type)
+    assert labelled["metadata"]["labels"]["a"] == "b" and labelled["metadata"]["generation"] == 1
+    assert (labelled["spec"], labelled["status"]) == (before["spec"], before["status"])
+    assert labelled["status"]["replicas"] == 2
+    assert (await api.call("PATCH", path, {"spec": None}, content_type=content_type)).status == 422
+
+
+async def test_a_patch_that_replaces_the_whole_object_keeps_no_part_of_it(api: Api) -> None:
+    await api.made("POST", DEPLOYMENTS, deployment())
+    patch = {"$patch": "replace", "metadata": {"name": "web"}}
+    assert (await api.call("PATCH", f"{DEPLOYMENTS}/web", patch, content_type=STRATEGIC)).status == 422
+
+
 async def test_a_patch_may_name_the_version_it_was_made_for(api: Api) -> None:
     made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
     body = {"metadata": {"resourceVersion": made["metadata"]["resourceVersion"]}, "data": {"a": "2"}}
