@@ -95,6 +95,7 @@ HISTORY_BYTES = 64 * MIB  # of old versions of objects; large ones that change o
 REQUEST_IDS_KEPT = 16_384  # a retry older than this many commands may apply twice
 WATCH_BUFFER_CHANGES = 1_024  # a slower watcher is told Expired
 LIST_PAGE_MAX = 10_000
+LIST_CONTINUE_SECONDS = 450  # from a list's first page to its last; Kubernetes compacts after 5 to 10 minutes
 
 # -- Raft ---------------------------------------------------------------------------------------------
 ELECTION_SECONDS_MIN = 1.0

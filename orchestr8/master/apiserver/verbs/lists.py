@@ -2,8 +2,8 @@
 
 Without a resourceVersion, the list is linearizable; "0" answers from memory; N answers with a state at least that new.
 A list that ``limit`` cuts continues at the revision of its first page, rebuilt from the history, so that all pages
-together are one snapshot. When the history is gone, the client gets 410 Expired, with a token to continue in the newest
-state. Objects are stored as JSON, so a list only joins their bytes.
+together are one snapshot. When the history is gone, or after LIST_CONTINUE_SECONDS, the client gets 410 Expired, with a
+token to continue in the newest state. Objects are stored as JSON, so a list only joins their bytes.
 Source: Kubernetes, "API Concepts", sections on resource versions and chunking.
 """
 
@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import binascii
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 
 import msgspec
@@ -41,11 +42,15 @@ _CHUNK_BYTES = 256 * limits.KIB
 
 
 class _ContinueToken(msgspec.Struct, frozen=True, array_like=True):
-    """Say where the next page starts: after (namespace, name) at ``revision``, or in the newest state for 0."""
+    """Say where the next page starts: after (namespace, name) at ``revision``, or in the newest state for 0.
+
+    ``expires_at``: in seconds of Unix time; 0 in the tokens of the first release, which ignores it in ours.
+    """
 
     revision: int
     namespace: str
     name: str
+    expires_at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +107,7 @@ async def _view(deps: ApiDeps, query: Query) -> View:
         position = _parse_token(token)
         if position.revision:
             await catch_up(deps.store, position.revision)
-            return _snapshot(deps.store.view(), position)
+            return _snapshot(deps.store.view(), position, _unix_seconds(deps))
     if not revision or token:
         await deps.store.read_barrier()
         return deps.store.view()
@@ -120,34 +125,38 @@ def _view_at(view: View, revision: int, message: str) -> View:
         raise Expired(message) from error
 
 
-def _snapshot(view: View, position: _ContinueToken) -> View:
-    try:
-        return view.at(position.revision)
-    except Expired as error:
-        raise Expired(
-            "The provided continue parameter is too old: list again without it, or go on with the one given here to see"
-            " the rest as it is now",
-            _format_token(msgspec.structs.replace(position, revision=0)),
-        ) from error
+def _snapshot(view: View, position: _ContinueToken, now_seconds: int) -> View:
+    if not 0 < position.expires_at < now_seconds:
+        with suppress(Expired):
+            return view.at(position.revision)
+    raise Expired(
+        "The provided continue parameter is too old: list again without it, or go on with the one given here to see"
+        " the rest as it is now",
+        _format_token(_ContinueToken(0, position.namespace, position.name)),
+    )
 
 
 async def _page(deps: ApiDeps, view: View, selected: ObjectSelection, query: Query) -> ListPage:
-    revision, after = view.revision, BEGINNING
+    revision, after, expires_at = view.revision, BEGINNING, 0
     if token := query.text("continue"):
         position = _parse_token(token)
-        after = position.namespace, position.name
+        after, expires_at = (position.namespace, position.name), position.expires_at
     requested = query.number("limit")
     limit = min(requested, limits.LIST_PAGE_MAX) if requested else sys.maxsize
     stored, remaining = await selected.page(deps, view, after, limit)
     meta = ListMeta(resource_version=str(revision))
     if remaining:
-        last = stored[-1]
+        last, expires_at = stored[-1], expires_at or _unix_seconds(deps) + limits.LIST_CONTINUE_SECONDS
         meta = ListMeta(
             resource_version=str(revision),
-            continue_=_format_token(_ContinueToken(revision, last.namespace, last.name)),
+            continue_=_format_token(_ContinueToken(revision, last.namespace, last.name, expires_at)),
             remaining_item_count=remaining if selected.selects_all else None,
         )
     return ListPage(await to_requested_version(deps, selected.kind, stored), meta)
+
+
+def _unix_seconds(deps: ApiDeps) -> int:
+    return int(deps.clock.now().timestamp())
 
 
 def _format_token(token: _ContinueToken) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from orchestr8 import limits
 from orchestr8.api import codec
@@ -98,12 +99,20 @@ async def test_pages_of_all_namespaces_go_on_in_the_right_place(api: Api) -> Non
     "API Chunking, server should support continue listing from the last key even if the original version has been"
     " compacted away"
 )
-async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the_rest_as_it_is_now(api: Api) -> None:
+@pytest.mark.parametrize("changes", [1, limits.HISTORY_CHANGES + 1])
+async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the_rest_as_it_is_now(
+    autojump_clock: object, api: Api, changes: int
+) -> None:
     await _make(api, "a", "b", "c")
     token = (await api.call("GET", f"{CONFIG_MAPS}?limit=1")).value["metadata"]["continue"]
     again = codec.from_builtins("ConfigMap", {**config_map("z"), "metadata": {"name": "z", "namespace": "default"}})
-    for _ in range(limits.HISTORY_CHANGES + 1):
+    for _ in range(changes):
         api.store.put(again)
+    if changes == 1:  # a quiet cluster forgets after 5 to 10 minutes, counted from the first page
+        await trio.sleep(300)
+        second = await api.made("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
+        await trio.sleep(300)
+        assert (await api.call("GET", f"{CONFIG_MAPS}?continue={second['metadata']['continue']}")).status == 410
     answer = await api.call("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
     assert answer.status == 410 and answer.value["reason"] == "Expired"
     rest = await api.call("GET", f"{CONFIG_MAPS}?limit=2&continue={answer.value['metadata']['continue']}")
