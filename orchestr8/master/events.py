@@ -26,6 +26,8 @@ from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 
 MESSAGE_CHARS = 1_024  # Kubernetes' bound on an event's message
+# Where one controller of ours does the work of two in Kubernetes: (controller, kind) to the name of the other one.
+_COMPONENTS = {("replicaset-controller", "ReplicationController"): "replication-controller"}
 
 
 class EventSubject(msgspec.Struct, frozen=True, rename="camel"):
@@ -111,7 +113,8 @@ def record_events(view: View, notes: Iterable[tuple[str, PlannedEvent]], now: da
     It has no writes when none counts. A note that comes twice before it is written counts once.
     """
     steps: dict[Key, TransactionStep] = {}
-    for component, note in notes:
+    for controller, note in notes:
+        component = _COMPONENTS.get((controller, note.regarding.kind), controller)
         report = EventReport(_regarding(note.regarding), note.type, note.reason, note.message)
         step = event_write(view, report, component=component, host="", now=now, uid=names.uid())
         if step is not None:

@@ -1,0 +1,19 @@
+"""Test whom recorded events name as their source."""
+
+from __future__ import annotations
+
+from orchestr8.api import codec
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.workloads.replication_controller import ReplicationController
+from orchestr8.master.events import record_events
+from orchestr8.store.plan import PlannedEvent
+from tests.unit.master.controllers.cluster import World, replica_set
+
+
+def test_the_events_of_a_replication_controller_come_from_the_component_that_kubernetes_has_for_it() -> None:
+    world = World()
+    owners = replica_set(), ReplicationController(metadata=ObjectMeta(name="old", namespace="default"))
+    notes = [("replicaset-controller", PlannedEvent(each, "Normal", "SuccessfulCreate", "made")) for each in owners]
+    txn = record_events(world.view, notes, world.now.wall, world.names)
+    sources = [codec.decode("Event", write.data).source.component for write in txn.writes]
+    assert sources == ["replicaset-controller", "replication-controller"]
