@@ -23,6 +23,7 @@ _HEAD = """# Conformance
 
 Each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`), with the tests that prove
 it. `make conformance` runs them and writes this page; [testing](../testing.md#conformance) says how a test names one.
+The tests are our own; Kubernetes' suite has not been run.
 """
 _ROW = re.compile(r"^\| (?P<name>.+) \| v[\d.]+ \| (?P<outcome>.+?) \| (?P<tests>.*) \|$", re.MULTILINE)
 _TEST = re.compile(r"\[(?P<name>\w+)\]\(\.\./\.\./(?P<path>[^)]+)\)(?: \((?P<own>pass|not run)\))?")

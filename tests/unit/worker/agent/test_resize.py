@@ -149,7 +149,6 @@ async def test_each_container_of_a_pod_gets_what_is_asked_for_it(autojump_clock:
         assert {each.attempt for each in await w.running("uid-web")} == {0}
 
 
-@pytest.mark.conformance("In-place Pod Resize, burstable pod with pod-level resources")
 async def test_what_a_pod_asks_for_as_a_whole_changes_and_its_containers_follow(autojump_clock: MockClock) -> None:
     """Check that the containers follow the pod.
 
