@@ -23,6 +23,10 @@ T = TypeVar("T")
 
 patience = 1.0  # a factor for every wait here: the demo has more, since machines of newcomers are busy
 
+# About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
+QUICK_CURVE = "prime256v1"
+_LONGEST_PAUSE_SECONDS = 0.1
+
 PODS = "/api/v1/namespaces/default/pods"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 NODES = "/api/v1/nodes"
@@ -47,6 +51,7 @@ class Api:
         self._inside = inside
         credentials = access.load([kubeconfig])
         self._context = access.ssl_context(credentials)
+        self._context.set_ecdh_curve(QUICK_CURVE)
         self._servers = list(credentials.servers)
 
     def at(self, master_ip: str) -> Api:
@@ -123,8 +128,12 @@ class Api:
 def until(
     what: str, look: Callable[[], T], *, holds: Callable[[T], object], seconds: float = 30, step: float = 0.02
 ) -> T:
-    """Looks until what is seen ``holds``; returns it. An API that cannot be reached just now is looked at again."""
-    deadline = time.monotonic() + seconds * patience
+    """Look until what is seen ``holds``, and return it. An API that cannot be reached just now is looked at again.
+
+    The pause grows from ``step`` with the wait: each look costs a handshake, on the cores that the cluster needs.
+    """
+    began = time.monotonic()
+    deadline = began + seconds * patience
     seen: T | Exception
     while True:
         try:
@@ -135,7 +144,7 @@ def until(
             seen = error
         if time.monotonic() > deadline:
             raise AssertionError(f"not within {seconds * patience:g} s: {what}; at last: {str(seen)[:3000]}")
-        time.sleep(step)
+        time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - began) / 10)))
 
 
 def is_ready(thing: dict[str, Any]) -> bool:

@@ -23,6 +23,7 @@ from pathlib import Path
 import trio
 
 from orchestr8.client import access
+from tests.cluster.api import QUICK_CURVE
 
 _CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 _MOMENT = re.compile(rb'"at":"([0-9.]+)"')
@@ -209,8 +210,7 @@ def _p99(values: list[float]) -> float:
 
 async def main() -> None:
     context = access.ssl_context(access.load([Path(sys.argv[1])]))
-    # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
-    context.set_ecdh_curve("prime256v1")
+    context.set_ecdh_curve(QUICK_CURVE)
     async with trio.open_nursery() as nursery:
         watchers = Watchers(context, sys.argv[2].split(","), int(sys.argv[3]), nursery)
         await watchers.make_objects()
