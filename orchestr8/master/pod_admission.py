@@ -22,8 +22,9 @@ from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods import host_paths, pod_security
+from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
-from orchestr8.api.pods.pod import Pod, PodSpec
+from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master import service_accounts, settings
 from orchestr8.master.namespace_limits import limit_ranges
@@ -41,11 +42,12 @@ def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECON
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)
 
 
-def refusal_reason(spec: PodSpec, namespace: str, view: View) -> str:
-    """Return why no pod of ``spec`` may be created there, or "".
+def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str:
+    """Return why no pod of ``template`` may be created there, or "".
 
     Checked are its account, its classes, the namespace's pod security and limits, and the host paths that it mounts.
     """
+    spec = spec_with_annotated_profiles(template)
     return (
         missing_account(spec, namespace, view)
         or class_problem(spec, view)

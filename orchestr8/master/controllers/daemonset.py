@@ -10,7 +10,6 @@ import msgspec
 from orchestr8.api import selectors
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import Object, with_metadata
-from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.daemon_set import DaemonSet, DaemonSetStatus
 from orchestr8.master import pod_admission
@@ -122,9 +121,7 @@ class _Step:
         if self._rolls:
             self._update(outdated)
         if self._created and (
-            refused := pod_admission.refusal_reason(
-                spec_with_annotated_profiles(self._template), self._set.metadata.namespace, self._view
-            )
+            refused := pod_admission.refusal_reason(self._template, self._set.metadata.namespace, self._view)
         ):
             self._notes.append(PlannedEvent(self._set, "Warning", "FailedCreate", f"Error creating: {refused}"))
             self._hold(self._now + timedelta(seconds=_REFUSED_PAUSE_SECONDS))

@@ -10,7 +10,6 @@ import msgspec
 
 from orchestr8.api import selectors
 from orchestr8.api.meta import Object, controller_of
-from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import has_condition
 from orchestr8.api.workloads.indexes import Indexes
@@ -194,9 +193,7 @@ class _Step:
 
     def _create(self, missing: int) -> None:
         job = self._job
-        refused = pod_admission.refusal_reason(
-            spec_with_annotated_profiles(job.spec.template), job.metadata.namespace, self._view
-        )
+        refused = pod_admission.refusal_reason(job.spec.template, job.metadata.namespace, self._view)
         if refused:
             self._notes.append(PlannedEvent(job, "Warning", "FailedCreate", f"Error creating: {refused}"))
             self._wake_at.append(self._now + timedelta(seconds=_REFUSED_PAUSE_SECONDS))

@@ -19,7 +19,6 @@ import msgspec
 
 from orchestr8.api import selectors
 from orchestr8.api.meta import Object
-from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import find_condition, transition_time
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
@@ -59,8 +58,7 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     held_until = _held_until(pods, wanted, now.wall) if missing > 0 else None
     changes: list[Write] = []
     events: tuple[PlannedEvent, ...] = ()
-    spec = spec_with_annotated_profiles(replica_set.spec.template)
-    refused = pod_admission.refusal_reason(spec, key.namespace, view) if missing > 0 else ""
+    refused = pod_admission.refusal_reason(replica_set.spec.template, key.namespace, view) if missing > 0 else ""
     if refused:
         held_until = now.wall + timedelta(seconds=_REFUSED_PAUSE_SECONDS)
         events = (PlannedEvent(replica_set, "Warning", "FailedCreate", f"Error creating: {refused}"),)

@@ -9,7 +9,6 @@ import msgspec
 
 from orchestr8.api import selectors
 from orchestr8.api.meta import Object
-from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.stateful import StatefulSet, StatefulSetStatus
 from orchestr8.master import pod_admission
@@ -176,9 +175,7 @@ class _Step:
         template = self._known.template(revision)
         pod = statefulset_pods.new_pod(self._set, number, template, revision)
         claim_writes, pod = statefulset_pods.claims_for_pod(self._view, self._set, number, pod)
-        refused = pod_admission.refusal_reason(
-            spec_with_annotated_profiles(template), self._set.metadata.namespace, self._view
-        )
+        refused = pod_admission.refusal_reason(template, self._set.metadata.namespace, self._view)
         if refused := refused or next(
             filter(None, (limit_violation(self._view, write.obj) for write in claim_writes)), ""
         ):
