@@ -5,6 +5,7 @@ Schemas are OpenAPI v3, cut down to what Kubernetes allows. Source: the Kubernet
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Annotated, Any
 
 import msgspec
@@ -261,3 +262,21 @@ class CustomResourceDefinition(Object, frozen=True, kw_only=True):
 def storage_version(definition: CustomResourceDefinition) -> str:
     """Return the version that objects are stored in, or "" for a definition that names none."""
     return next((version.name for version in definition.spec.versions if version.storage), "")
+
+
+def schemas_of(definition: CustomResourceDefinition) -> Iterator[tuple[str, JSONSchemaProps, bool]]:
+    """Yield the schema of each value in each version, with its path and whether it is that of a whole object."""
+    for index, version in enumerate(definition.spec.versions):
+        if version.schema is not None and (root := version.schema.open_api_v3_schema) is not None:
+            for path, schema in _parts(root, f"spec.versions[{index}].schema.openAPIV3Schema"):
+                yield path, schema, schema is root
+
+
+def _parts(schema: JSONSchemaProps, path: str) -> Iterator[tuple[str, JSONSchemaProps]]:
+    yield path, schema
+    for name, each in schema.properties.items():
+        yield from _parts(each, f"{path}.properties[{name}]")
+    if isinstance(schema.additional_properties, JSONSchemaProps):
+        yield from _parts(schema.additional_properties, f"{path}.additionalProperties")
+    if schema.items is not None:
+        yield from _parts(schema.items, f"{path}.items")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps
+from orchestr8.api.custom.definition import CustomResourceDefinition, schemas_of
 
 # Dashes in a format's name do not count.
 _KNOWN = frozenset(
@@ -18,14 +18,6 @@ _KNOWN = frozenset(
 
 def format_warnings(definition: CustomResourceDefinition) -> Iterator[str]:
     """Yield one warning for each unknown format."""
-    pending = [each.schema.open_api_v3_schema for each in definition.spec.versions if each.schema is not None]
-    unknown: set[str] = set()
-    while pending:
-        if (schema := pending.pop()) is None:
-            continue
-        if schema.type == "string" and schema.format and schema.format.replace("-", "") not in _KNOWN:
-            unknown.add(schema.format)
-        pending += (*schema.properties.values(), schema.items)
-        if isinstance(schema.additional_properties, JSONSchemaProps):
-            pending.append(schema.additional_properties)
+    formats = {schema.format for _, schema, _ in schemas_of(definition) if schema.type == "string" and schema.format}
+    unknown = (name for name in formats if name.replace("-", "") not in _KNOWN)
     return (f'unrecognized format "{name}"' for name in sorted(unknown))

@@ -11,7 +11,7 @@ from orchestr8.api.cel.declared import Declared
 from orchestr8.api.cel.engine import type_problem
 from orchestr8.api.cel.schema_types import of_schema
 from orchestr8.api.cel.values import Optional
-from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps
+from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps, schemas_of
 from orchestr8.api.field_errors import FieldErrors
 
 
@@ -39,19 +39,4 @@ def check_rule_types(
 
 
 def _with_rules(definition: CustomResourceDefinition) -> Iterator[tuple[str, JSONSchemaProps, bool]]:
-    """Yield each schema that has rules, with its path and whether it is that of a whole object."""
-    for index, version in enumerate(definition.spec.versions):
-        if version.schema is not None and (root := version.schema.open_api_v3_schema) is not None:
-            for path, schema in _parts(root, f"spec.versions[{index}].schema.openAPIV3Schema"):
-                if schema.validations:
-                    yield path, schema, schema is root
-
-
-def _parts(schema: JSONSchemaProps, path: str) -> Iterator[tuple[str, JSONSchemaProps]]:
-    yield path, schema
-    for name, each in schema.properties.items():
-        yield from _parts(each, f"{path}.properties[{name}]")
-    if isinstance(schema.additional_properties, JSONSchemaProps):
-        yield from _parts(schema.additional_properties, f"{path}.additionalProperties")
-    if schema.items is not None:
-        yield from _parts(schema.items, f"{path}.items")
+    return ((path, schema, is_root) for path, schema, is_root in schemas_of(definition) if schema.validations)
