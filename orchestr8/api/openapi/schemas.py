@@ -63,7 +63,7 @@ def _custom_schema(kind: CustomKind) -> dict[str, Any]:
     document: dict[str, Any] = msgspec.to_builtins(kind.schema)
     properties = {
         **document.get("properties", {}),
-        **{name: {"type": "string", "description": words} for name, words in _COMMON.items()},
+        **type_properties(),
         "metadata": {"allOf": [reference(name_of(meta.ObjectMeta))], "description": _METADATA},
     }
     return {**document, "properties": properties, "x-kubernetes-group-version-kind": [_identity(kind)]}
@@ -150,8 +150,7 @@ def _list_schema(kind: Kind) -> dict[str, Any]:
         "type": "object",
         "required": ["items"],
         "properties": {
-            "apiVersion": {"type": "string", "description": _COMMON["apiVersion"]},
-            "kind": {"type": "string", "description": _COMMON["kind"]},
+            **type_properties(),
             "metadata": {
                 "allOf": [reference(name_of(meta.ListMeta))],
                 "description": "Where the list stands.",
@@ -172,3 +171,8 @@ _COMMON = {
     "apiVersion": "APIVersion defines by group and version which schema the object has.",
     "kind": "What kind of object it is.",
 }
+
+
+def type_properties() -> dict[str, Any]:
+    """Return the schemas of apiVersion and kind, which every object has."""
+    return {name: {"type": "string", "description": words} for name, words in _COMMON.items()}

@@ -18,17 +18,14 @@ from orchestr8.api import openapi
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.openapi.names import name_of, name_of_kind, reference
+from orchestr8.api.openapi.schemas import type_properties
 
 _Parts = dict[str, msgspec.Raw]
 _NOT_IN_V2 = frozenset({"allOf", "anyOf", "default", "not", "nullable", "oneOf"})
 _KEEPS_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 _KINDS = "x-kubernetes-group-version-kind"
 _OF_EVERY_OBJECT = {
-    "apiVersion": {
-        "type": "string",
-        "description": "APIVersion defines by group and version which schema the object has.",
-    },
-    "kind": {"type": "string", "description": "What kind of object it is."},
+    **type_properties(),
     "metadata": reference(name_of(ObjectMeta)),
 }
 
