@@ -1,14 +1,13 @@
-"""Fresh Debian root file systems, on each of which orchestr8 is installed by typing what README.md says.
+"""Root file systems of the Debian releases: systemd, sshd and the packages that a node needs, and no Python.
 
-Only this has the machine's network, for the package registries, and how they are reached (pip's settings in the
-environment, the authorities that the machine trusts). What Debian's packages brought is kept below .tmp for the next
-run; the program and its libraries are always installed anew, the newest that pyproject.toml allows.
+Only their making has the machine's network, for Debian's packages. They are kept below .tmp for the next run and never
+changed again, so several runs may use them at the same time.
 """
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
-import os
 import shutil
 import subprocess
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -18,30 +17,45 @@ from pathlib import Path
 from tests.install import readme
 
 RELEASES = ("bookworm", "trixie")
+SPARE_PACKAGE = "conntrack"  # the only one that the roots' apt can install: from a folder, without a network
+
 _ROOTS = readme.ROOT / ".tmp" / "roots"
-_BARE = "systemd-sysv,dbus,ca-certificates"  # what boots, and trusts the registries
-_INSTALL_SECONDS = 1200
-# These would set up the machine that the tests run on, whose kernel they share.
-_MASKED = ("systemd-sysctl.service", "systemd-modules-load.service")
-_AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
-_TYPE = """\
-mount --bind "$0" "$0"
-mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; mount -t tmpfs tmpfs "$0/tmp"
-mkdir -p "$0/root/orchestr8"; mount --bind --read-only "$1" "$0/root/orchestr8"
-exec chroot "$0" sh -ec 'cd /root/orchestr8; eval "$0"' "$2"
+_PACKAGES = (
+    *("systemd-sysv", "dbus", "openssh-server", "openssh-client", "sudo", "curl", "ca-certificates"),
+    *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
+    "wireguard-tools",
+)
+_MAKE_SECONDS = 1200
+# The first two would set up the machine that the tests run on, whose kernel they share. The others only cost time.
+_MASKED = (
+    *("systemd-sysctl.service", "systemd-modules-load.service", "systemd-binfmt.service", "e2scrub_reap.service"),
+    *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
+    *("console-getty.service", "getty.target", "podman-auto-update.service", "podman-auto-update.timer"),
+    *("podman-restart.service", "podman-clean-transient.service", "netavark-dhcp-proxy.service"),
+)
+_FINISH = f"""\
+mkdir -p "$1/srv/packages"
+chroot "$1" sh -ec 'cd /srv/packages
+  apt-get -o APT::Sandbox::User=root download -qq {SPARE_PACKAGE}
+  file=$(echo *.deb)
+  (dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
+   echo "SHA256: $(sha256sum $file | cut -d" " -f1)") > Packages
+  ssh-keygen -q -t ed25519 -N "" -f /root/.ssh/id_ed25519
+  cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
+  echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" > /etc/ssh/ssh_known_hosts'
 """
 
 
-def installed(release: str) -> Path:
-    """The root of this release, as soon as it is there."""
+def root(release: str) -> Path:
+    """Return the root of this release, as soon as it is there."""
     return begin()[release].result()
 
 
 @cache
 def begin() -> dict[str, Future[Path]]:
-    """All are made at the same time, beside whatever else runs."""
+    """Begin to make all roots at the same time, beside whatever else runs."""
     pool = ThreadPoolExecutor(max_workers=len(RELEASES))
-    begun = {release: pool.submit(_install, release) for release in sorted(RELEASES, key=own_release().__ne__)}
+    begun = {release: pool.submit(_made, release) for release in sorted(RELEASES, key=own_release().__ne__)}
     pool.shutdown(wait=False)
     return begun
 
@@ -52,50 +66,34 @@ def own_release() -> str:
     return dict(line.split("=", 1) for line in lines if "=" in line)["VERSION_CODENAME"]
 
 
-def _install(release: str) -> Path:
-    packages = [line for line in readme.install() if line.startswith("apt ")]
+def _made(release: str) -> Path:
+    """Return the root, which the first of several runs makes while the others wait."""
     sources = _sources(release)
-    wanted = hashlib.sha256("\n".join([_BARE, *_MASKED, *packages, *sources]).encode()).hexdigest()
-    root = _ROOTS / release
-    made = _ROOTS / f"{release}.made"
-    if not made.exists() or made.read_text() != wanted:
-        made.unlink(missing_ok=True)
-        shutil.rmtree(root, ignore_errors=True)
-        _ROOTS.mkdir(parents=True, exist_ok=True)
-        options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", f"--include={_BARE}"]
-        _run(["mmdebstrap", *options, release, str(root), *sources])
-        for unit in _MASKED:
-            (root / "etc/systemd/system" / unit).symlink_to("/dev/null")
-        _type(root, packages)
-        made.write_text(wanted)
-    for earlier in (root / "opt/orchestr8", root / "usr/local/bin/orchestr8"):
-        shutil.rmtree(earlier) if earlier.is_dir() else earlier.unlink(missing_ok=True)
-    _type(root, [line for line in readme.install() if line not in packages])
-    return root
+    recipe = hashlib.sha256("\n".join([*_PACKAGES, *_MASKED, _FINISH, *sources]).encode()).hexdigest()[:12]
+    _ROOTS.mkdir(parents=True, exist_ok=True)
+    done = _ROOTS.resolve() / f"{release}-{recipe}"
+    with (_ROOTS / f"{release}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not done.exists():
+            for outdated in _ROOTS.glob(f"{release}-*"):
+                shutil.rmtree(outdated)
+            unfinished = done.with_name(f"{release}-unfinished")
+            _make(release, unfinished, sources)
+            unfinished.rename(done)
+    return done
 
 
-def _type(root: Path, lines: list[str]) -> None:
-    """One after the other, as root in a copy of the repository."""
-    for file in ("etc/resolv.conf", "etc/hosts", _AUTHORITIES):
-        (root / file).unlink(missing_ok=True)
-        shutil.copyfile(f"/{file}", root / file)
-    reached_by = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
-    environment = {
-        "HOME": "/root",
-        "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-        "LANG": "C.UTF-8",
-        "PIP_CERT": f"/{_AUTHORITIES}",
-        **reached_by,
-    }
-    apart = ["unshare", "--mount", "--propagation=private", "--pid", "--fork", "--kill-child"]
-    for line in lines:
-        _run([*apart, "sh", "-ec", _TYPE, str(root), str(readme.ROOT), line], environment)
-
-
-def _run(command: list[str], environment: dict[str, str] | None = None) -> None:
-    options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": _INSTALL_SECONDS}
-    done = subprocess.run(["nice", "-n10", *command], env=environment, check=False, **options)
-    assert done.returncode == 0, f"`{command[-1]}` ended with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr}"
+def _make(release: str, folder: Path, sources: list[str]) -> None:
+    options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", f"--include={','.join(_PACKAGES)}"]
+    command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, str(folder), *sources]
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAKE_SECONDS, check=False
+    )
+    assert done.returncode == 0, f"mmdebstrap ended with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr}"
+    for unit in _MASKED:
+        (folder / "etc/systemd/system" / unit).symlink_to("/dev/null")
+    (folder / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")
+    (folder / "etc/resolv.conf").write_text("")
 
 
 def _sources(release: str) -> list[str]:

@@ -1,25 +1,33 @@
 """Booted systems: commands in them, and waiting for what systemd says.
 
 Each is a container on a host of the lab, and that host's network is its own. It has every right within the host's
-namespaces, so that systemd, Podman and orchestr8 work in it as on a machine, with control groups of its own.
+namespaces, so that systemd, Podman and orchestr8 work in it as on a machine, with control groups of its own. The
+systems know each other by name, and root of each may log in on all with ssh. One that is told to reboot comes up again
+as a machine does: with its disk, and without its processes, mounts, links and boot id.
 """
 
 from __future__ import annotations
 
 import subprocess
+import threading
 import time
+import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster.lab import Host, HostProcess, Lab, cgroups, traces
+from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, cgroups, traces
 
-_CONTAINER = "system"
-_POLL_SECONDS = 0.1
+_MOUNTED = "/run/system"  # where its host has the system's disk
+_POLL_SECONDS = 0.2
+_REBOOTED = 129  # the kernel ends the init of a container that asks for a reboot with SIGHUP, reboot(2)
+_ENVIRONMENT = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8")
 _RIGHTS = (
     *("--cap-add=ALL", "--security-opt=seccomp=unconfined", "--security-opt=unmask=ALL"),
     *("--device=/dev/fuse", "--device-cgroup-rule=a *:* rwm"),
 )
+_BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id\n"
 # Of cgroup v1 Podman shows a container all but systemd's own hierarchy for reading only, and that one from outside.
 _INIT_V1 = """for folder in /sys/fs/cgroup/*; do ! mountpoint -q $folder || mount -o remount,rw,bind $folder; done
 umount /sys/fs/cgroup/systemd
@@ -30,33 +38,50 @@ exec /sbin/init systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup
 
 
 @contextmanager
-def machines(root: Path, addresses: Mapping[str, str]) -> Iterator[dict[str, Machine]]:
-    """Booted systems by name, each with its address in a network of /24, on file systems that begin as ``root``."""
+def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> Iterator[dict[str, Machine]]:
+    """Boot systems by name, each with its address in a network of /24, on disks that begin as ``root``.
+
+    ``root`` may name another one for each system.
+    """
+    roots = dict.fromkeys(addresses, root) if isinstance(root, Path) else root
     with Lab(hosts=list(addresses)) as lab:
-        booted = {name: Machine(lab[name], root, address) for name, address in addresses.items()}
-        for machine in booted.values():
-            machine.wait_until_booted()
-        yield booted
+        booted = {name: Machine(lab[name], roots, addresses) for name in addresses}
+        try:
+            with ThreadPoolExecutor(max_workers=3) as pool:
+                list(pool.map(Machine.boot, booted.values()))
+            yield booted
+        finally:
+            for machine in booted.values():
+                machine.power_off()
     left = traces(lab.id)
     assert not left, "the lab left behind:\n" + "\n".join(left)
 
 
 class Machine:
-    def __init__(self, host: Host, root: Path, address: str) -> None:
+    """One system. While it is off or reboots, a command in it fails like any other."""
+
+    def __init__(self, host: Host, roots: Mapping[str, Path], addresses: Mapping[str, str]) -> None:
+        self.name = host.name
+        self.address = addresses[host.name]
         self._host = host
-        host.run(["ip", "address", "flush", "dev", "eth0", "scope", "global"])
-        host.run(["ip", "address", "add", f"{address}/24", "dev", "eth0"])
-        init = ["/sbin/init"] if cgroups.is_unified() else ["sh", "-c", _INIT_V1]
-        place = ["--net=host", f"--hostname={host.name}", "--cgroupns=private", "--volume=/var/lib/containers"]
-        options = ["--systemd=always", *place, *_RIGHTS]
-        host.run(["podman", "run", "-d", f"--name={_CONTAINER}", *options, "--rootfs", f"{root}:O", *init])
+        self._roots = roots
+        self._addresses = addresses
+        self._disk = host.folder / uuid.uuid4().hex
+        self._container = ""
+        self._power = threading.Lock()
+
+    # -- commands -----------------------------------------------------------------------------------
 
     def run(
-        self, *argv: str, check: bool = True, input: str | None = None, timeout_seconds: float = 120
+        self, *argv: str, check: bool = True, input: str | None = None, timeout_seconds: float = 300
     ) -> subprocess.CompletedProcess[str]:
-        stdin = ["-i"] if input is not None else []
-        command = ["podman", "exec", *stdin, _CONTAINER, *argv]
-        return self._host.run(command, check=check, input=input, timeout_seconds=timeout_seconds)
+        try:
+            done = self._host.run(self._inside(argv), check=False, input=input, timeout_seconds=timeout_seconds)
+        except LabFailed as error:
+            done = subprocess.CompletedProcess(argv, 255, "", str(error))
+        if check and done.returncode != 0:
+            raise CommandFailed(self.name, argv, done)
+        return done
 
     def type(self, line: str) -> str:
         """Type the line as root in a shell and return what it prints."""
@@ -64,11 +89,8 @@ class Machine:
 
     def begin(self, line: str) -> HostProcess:
         """Start the line as ``type`` does, in a terminal of its own; its output comes through the pipe ``stdout``."""
-        command = ["podman", "exec", _CONTAINER, "bash", "-c", f"cd; {line}"]
+        command = self._inside(["bash", "-c", f"cd; {line}"])
         return self._host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-
-    def power_off(self) -> None:
-        self._host.power_off()
 
     def text(self, *argv: str) -> str:
         return self.run(*argv).stdout.strip()
@@ -81,12 +103,87 @@ class Machine:
         script = 'mkdir -p "$(dirname "$1")" && cat > "$1" && chmod "$2" "$1"'
         self.run("sh", "-c", script, "sh", path, mode, input=text)
 
+    def put(self, source: Path, path: str) -> None:
+        """Copy a file or folder of this machine onto the system's disk (not into /run or /tmp), with its modes."""
+        self._host.run(["cp", "--recursive", "--preserve=mode", "--no-target-directory", str(source), _MOUNTED + path])
+
+    def _inside(self, argv: Sequence[str]) -> list[str]:
+        """Return the command line for the host. Podman's own exec would take thirty times as long as crun's."""
+        return ["crun", "exec", self._container, "/usr/bin/env", "-i", *_ENVIRONMENT, *argv]
+
+    # -- power --------------------------------------------------------------------------------------
+
+    def boot(self) -> None:
+        """Switch the system on, and wait until it has booted."""
+        with self._power:
+            self._start()
+        self.wait_until_booted()
+
+    def power_off(self) -> None:
+        """Cut the power."""
+        with self._power:
+            self._container = ""
+            self._host.power_off()
+
+    def lose_disk(self) -> None:
+        """Cut the power, and boot with a new disk: nothing is as before but name and address."""
+        self.power_off()
+        self._disk = self._host.folder / uuid.uuid4().hex
+        self.boot()
+
+    def _start(self) -> None:
+        host, disk = self._host, self._disk
+        if not host.is_on:
+            host.boot()
+        if not disk.exists():
+            self._make_disk()
+        layers = f"lowerdir={self._roots[self.name]},upperdir={disk}/upper,workdir={disk}/work"
+        script = f"ip address flush dev eth0 scope global; ip address add {self.address}/24 dev eth0\n"
+        host.run(["sh", "-ec", f"{script}mkdir {_MOUNTED}; mount -t overlay -o {layers} overlay {_MOUNTED}"])
+        init = _BOOT_ID + ("exec /sbin/init" if cgroups.is_unified() else _INIT_V1)
+        place = ["--net=host", "--no-hosts", f"--hostname={self.name}", "--cgroupns=private"]
+        options = ["--systemd=always", *place, f"--volume={disk}/containers:/var/lib/containers", *_RIGHTS]
+        started = host.run(["podman", "run", "-d", *options, "--rootfs", _MOUNTED, "sh", "-c", init])
+        self._container = started.stdout.strip()
+        threading.Thread(target=self._reboot_when_asked, args=(self._container,), daemon=True).start()
+
+    def _make_disk(self) -> None:
+        for folder in ("upper/etc/ssh", "work", "containers"):
+            (self._disk / folder).mkdir(parents=True)
+        for folder in ("upper/root", "upper/root/.ssh"):
+            (self._disk / folder).mkdir(mode=0o700)
+
+        def keys(path: str) -> set[str]:
+            return {(root / path).read_text() for root in self._roots.values()}
+
+        files = {
+            "etc/hosts": ["127.0.0.1 localhost\n", *(f"{at} {name}\n" for name, at in self._addresses.items())],
+            "etc/machine-id": [f"{uuid.uuid4().hex}\n"],
+            "etc/ssh/ssh_known_hosts": [f"* {key}" for key in keys("etc/ssh/ssh_host_ed25519_key.pub")],
+            "root/.ssh/authorized_keys": list(keys("root/.ssh/id_ed25519.pub")),
+        }
+        for path, lines in files.items():
+            (self._disk / "upper" / path).write_text("".join(lines))
+
+    def _reboot_when_asked(self, container: str) -> None:
+        try:
+            waiting = self._host.popen(["podman", "wait", "--interval=1s", container], stdout=subprocess.PIPE)
+        except LabFailed:  # it was switched off at once
+            return
+        code = waiting.communicate()[0].strip()
+        with self._power:
+            if self._container == container and code == str(_REBOOTED).encode():
+                self._host.power_off()
+                self._start()
+
+    # -- what systemd says --------------------------------------------------------------------------
+
     def shown(self, unit: str, *properties: str) -> dict[str, str]:
         """Return what ``systemctl show`` says of the unit."""
         lines = self.text("systemctl", "show", unit, f"--property={','.join(properties)}").splitlines()
         return dict(line.split("=", 1) for line in lines)
 
-    def wait_for(self, what: str, holds: Callable[[], object], seconds: float = 60) -> None:
+    def wait_for(self, what: str, holds: Callable[[], object], seconds: float = 120) -> None:
         deadline = time.monotonic() + seconds
         while not holds():
             assert time.monotonic() < deadline, f"not within {seconds} s: {what}\n{self.journal()}{self._jobs()}"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.install import debian, readme
+from tests.install import from_source, readme
 from tests.install.machine import Machine, machines
 
 MASTERS, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
@@ -34,7 +34,7 @@ spec:
 """
 
 
-@pytest.mark.parametrize("release", debian.RELEASES)
+@pytest.mark.parametrize("release", from_source.RELEASES)
 def test_the_lines_of_the_readme_work_as_typed(release: str, root_of: Callable[[str], Path]) -> None:
     addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*MASTERS, *WORKERS, "alone"), start=1)}
     with machines(root_of(release), addresses) as hosts:
