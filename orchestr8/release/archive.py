@@ -1,0 +1,95 @@
+"""Pack the files of a tree into a tar.gz, and unpack one. Blocking.
+
+An archive holds regular files only: without links, no name can lead out of the folder. It may be joined from parts
+that were packed at different times, since gzip reads one member after the other (RFC 1952, 2.2).
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import shutil
+import tarfile
+import zlib
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from orchestr8.release.manifest import BadRelease
+
+MAX_FILES = 20_000  # some five times today's
+
+_END = bytes(2 * tarfile.BLOCKSIZE)
+_LEVEL = 6  # 9 takes three times as long for a hundredth of the size
+
+
+class Entry(NamedTuple):
+    """Hold one file of a tree."""
+
+    content: bytes
+    executable: bool = False
+
+
+class Archive(NamedTuple):
+    """Hold a tar.gz, or a part of one, and the size of the files in it."""
+
+    content: bytes
+    tree_bytes: int
+
+
+def pack_part(files: Mapping[str, Entry]) -> Archive:
+    """Return a part of an archive. The same files give the same bytes."""
+    out = io.BytesIO()
+    with gzip.GzipFile(fileobj=out, mode="wb", compresslevel=_LEVEL, mtime=0) as packed:
+        for name, entry in sorted(files.items()):
+            member = tarfile.TarInfo(name)
+            member.size, member.mode = len(entry.content), _mode(entry.executable)
+            packed.write(member.tobuf(tarfile.GNU_FORMAT))
+            packed.write(entry.content + bytes(-member.size % tarfile.BLOCKSIZE))
+    return Archive(out.getvalue(), sum(len(entry.content) for entry in files.values()))
+
+
+def join_parts(parts: Iterable[Archive]) -> Archive:
+    """Return the whole archive of these parts, of which no two may hold the same name."""
+    whole = [*parts, Archive(gzip.compress(_END, mtime=0), 0)]
+    return Archive(b"".join(part.content for part in whole), sum(part.tree_bytes for part in whole))
+
+
+def unpack(archive: Archive, folder: Path) -> None:
+    """Unpack into an empty folder, readable by everybody whatever the umask. Raises BadRelease and OSError."""
+    room_bytes = archive.tree_bytes
+    folders = {folder}
+    try:
+        with gzip.open(io.BytesIO(archive.content)) as stream, tarfile.open(fileobj=stream, mode="r:") as tar:
+            for count, member in enumerate(tar, 1):
+                room_bytes -= member.size
+                if room_bytes < 0 or count > MAX_FILES:
+                    raise BadRelease("the release holds more than its manifest says or a release may: build it anew")
+                target = folder.joinpath(*_checked_name(member))
+                _make_folders(target.parent, folders)
+                content = tar.extractfile(member)
+                assert content is not None
+                with target.open("xb") as file:
+                    shutil.copyfileobj(content, file)
+                target.chmod(_mode(bool(member.mode & 0o100)))
+    except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, FileExistsError) as error:
+        raise BadRelease(f"the release's archive cannot be unpacked ({error}): build it anew") from error
+
+
+def _checked_name(member: tarfile.TarInfo) -> list[str]:
+    steps = member.name.split("/")
+    if member.type != tarfile.REGTYPE or {"", ".", ".."} & set(steps):
+        raise BadRelease(f"the release holds {member.name!r}, which is no plain file inside its tree: build it anew")
+    return steps
+
+
+def _make_folders(folder: Path, made: set[Path]) -> None:
+    if folder not in made:
+        _make_folders(folder.parent, made)
+        folder.mkdir()
+        folder.chmod(0o755)
+        made.add(folder)
+
+
+def _mode(executable: bool) -> int:
+    return 0o755 if executable else 0o644

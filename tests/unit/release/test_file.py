@@ -1,0 +1,126 @@
+"""A release file is taken only whole and signed, and unpacks nothing but plain files inside its folder."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import itertools
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from orchestr8.errors import ConfigError
+from orchestr8.release import archive, file, keys, tree
+from orchestr8.release.archive import Archive, Entry, join_parts, pack_part
+from orchestr8.release.manifest import BadRelease, version_order
+from tests.fakes.releases import KEY, TRUSTED, small_release
+
+
+@pytest.fixture
+def release(tmp_path: Path) -> Path:
+    return small_release(tmp_path / "release", "0.2.0")
+
+
+def test_a_file_says_what_it_is_and_unpacks_with_itself_inside(release, tmp_path):
+    loaded = file.load(release, [keys.SigningKey.generate().public_key(), *TRUSTED])
+    assert loaded.manifest == file.read_manifest(release)
+    assert (loaded.manifest.version, loaded.manifest.upgrades_from) == ("0.2.0", "0.1.0")
+    (folder := tmp_path / "tree").mkdir()
+    signed = release.read_bytes()
+    small_release(release, "6.6.6")  # too late to matter
+    loaded.unpack(folder)
+    assert subprocess.check_output([folder / tree.COMMAND, "a"], text=True) == "0.2.0 a\n"
+    assert (folder / tree.FILE).read_bytes() == signed
+
+
+def test_no_byte_can_be_changed_cut_off_or_added(release):
+    whole = release.read_bytes()
+    changed = [whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :] for at in range(len(whole))]
+    for content in [*changed, *(whole[:at] for at in range(0, len(whole), 97)), whole[:-1], whole + b"\0"]:
+        with pytest.raises(BadRelease):
+            file.verify(io.BytesIO(content), TRUSTED, "f")
+
+
+@pytest.mark.parametrize("trusted", [[], [keys.SigningKey.generate().public_key()]], ids=["no key", "another key"])
+def test_the_key_inside_a_file_does_not_vouch_for_it(release, trusted):
+    with pytest.raises(BadRelease, match=r"no signature of a trusted key.*/etc/orchestr8/trusted-keys/"):
+        file.load(release, trusted)
+
+
+def test_other_files_are_named_for_what_they_are(release):
+    release.write_bytes(release.read_bytes().replace(b"\n", b"\r\n"))
+    with pytest.raises(BadRelease, match="copied as text"):
+        file.read_manifest(release)
+    release.write_text("<html>404</html>")
+    with pytest.raises(BadRelease, match="is no release"):
+        file.read_manifest(release)
+
+
+@pytest.mark.parametrize("version", ["../x", "0.1/..", "current", "0.1+$(id)", "0.1\n", ""])
+def test_a_version_is_fit_to_name_a_folder(tmp_path, version):
+    with pytest.raises(BadRelease, match="version"):
+        small_release(tmp_path / "release", version)
+
+
+def test_versions_sort_by_their_numbers():
+    ordered = ["", "0.1.0", "0.1.1+source", "v0.1.20261223025252+g443078d8", "0.2.0", "0.10.0", "1.0"]
+    assert all(version_order(a) < version_order(b) for a, b in itertools.pairwise(ordered))
+
+
+def _archive_of(*members: tuple[str, bytes]) -> Archive:
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w") as tar:
+        for name, kind in members:
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname, member.mode = kind, "..", 0o6777
+            tar.addfile(member)
+    return Archive(gzip.compress(out.getvalue()), 0)
+
+
+@pytest.mark.parametrize(
+    "packed",
+    [
+        *(_archive_of((name, tarfile.REGTYPE)) for name in ("../out", "a/../../out", "/proc/out", ".")),
+        *(_archive_of(("a", kind)) for kind in (tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.CHRTYPE, tarfile.FIFOTYPE)),
+        _archive_of(("a", tarfile.REGTYPE), ("a", tarfile.REGTYPE)),
+        _archive_of(("a", tarfile.REGTYPE), ("a/b", tarfile.REGTYPE)),
+        _archive_of(*((name, tarfile.REGTYPE) for name in "abcd")),
+        join_parts([pack_part({"a": Entry(bytes(1000))})])._replace(tree_bytes=999),
+        Archive(b"no gzip", 0),
+    ],
+)
+def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, monkeypatch):
+    monkeypatch.setattr(archive, "MAX_FILES", 3)
+    (folder := tmp_path / "tree").mkdir()
+    with pytest.raises(BadRelease):
+        archive.unpack(packed, folder)
+    assert list(tmp_path.iterdir()) == [folder]
+    assert all(path.stat().st_size == 0 and not path.is_symlink() for path in folder.iterdir())
+
+
+def test_no_file_gets_more_rights_than_to_be_read_and_run(tmp_path):
+    archive.unpack(_archive_of(("a", tarfile.REGTYPE)), tmp_path)
+    assert (tmp_path / "a").stat().st_mode & 0o7777 == 0o755
+
+
+def test_keys_are_those_of_openssl(tmp_path):
+    private, trusted = tmp_path / "private.pem", tmp_path / "trusted"
+    assert keys.trusted_keys(trusted) == []
+    trusted.mkdir()
+    subprocess.run(["openssl", "genpkey", "-algorithm", "ed25519", "-out", private], check=True)
+    public = subprocess.check_output(["openssl", "pkey", "-in", private, "-pubout"])
+    (trusted / "theirs.pem").write_bytes(b"\xef\xbb\xbf" + public.replace(b"\n", b"\r\n"))
+    signed = small_release(tmp_path / "release", "0.2.0", key=keys.SigningKey.read(private))
+    assert file.load(signed, keys.trusted_keys(trusted)).manifest.version == "0.2.0"
+
+    (trusted / "wrong.pem").write_bytes(KEY.private_pem())
+    with pytest.raises(ConfigError, match=r"wrong\.pem is no Ed25519 public key"):
+        keys.trusted_keys(trusted)
+    with pytest.raises(ConfigError, match="is no Ed25519 private key"):
+        keys.SigningKey.read(trusted / "theirs.pem")
+
+
+def test_a_clone_has_no_tree():
+    assert (tree.running_tree(), tree.running_file()) == (None, None)
