@@ -16,8 +16,8 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.controllers.ingress import routing
-from orchestr8.master.problems import Problem
 from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of
+from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
 PROBLEMS_SHOWN = 20  # then the rest is only counted
@@ -115,7 +115,6 @@ def _unserved(view: View) -> list[Problem]:
             cause="; ".join(texts),
             hurts=f"ingress {name}",
             remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
-            pods=0,
         )
         for name, texts in sorted(routing.ingress_routes(view).problems.items())
     ]

@@ -13,7 +13,7 @@ from orchestr8.api.events import Event
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.api.status import find_condition
 from orchestr8.errors import says_disk_is_full
-from orchestr8.master.problems import Problem
+from orchestr8.problems import Problem
 
 NODE_NOT_READY = "NodeNotReady"
 _CRASHES = "CrashLoopBackOff"
@@ -177,7 +177,7 @@ def _made(
     ready = find_condition(pod, "Ready")
     since = since or (ready.last_transition_time if ready is not None else pod.metadata.creation_timestamp)
     hurts = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
-    return Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, lasting=lasting)
+    return Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, pods=1, lasting=lasting)
 
 
 def _named(pod: Pod, container: str = "") -> str:

@@ -20,8 +20,8 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.doctor.host_checks import INSTALL
 from orchestr8.logs import get_logger
-from orchestr8.worker import requirements
 from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.client import request
 
@@ -51,7 +51,7 @@ async def open_service(
                 await trio.sleep(_POLL_SECONDS)
         if waiting.cancelled_caught:
             remedy = "start it (systemctl start podman.socket)" if foreign else "run `podman info` as root to see why"
-            remedy = remedy if shutil.which("podman") else requirements.INSTALL
+            remedy = remedy if shutil.which("podman") else INSTALL
             get_logger().warning("podman's service does not answer yet", socket=socket_path, remedy=remedy)
         yield not waiting.cancelled_caught
         nursery.cancel_scope.cancel()

@@ -179,11 +179,11 @@ def cgroups(tmp_path):
 
 def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman, cgroups):
     podman(None)
-    with pytest.raises(ConfigError, match=r"Podman is not installed on this host: apt install .*podman"):
+    with pytest.raises(ConfigError, match=r"Podman is not installed. Next.*: apt install .*podman"):
         requirements.check(cgroups=cgroups)
     requirements.check(own_podman=False, cgroups=cgroups)
     podman("3.4.4")
-    with pytest.raises(ConfigError, match=r"has Podman 3\.4, and 4\.3 is the oldest that works"):
+    with pytest.raises(ConfigError, match=r"has Podman 3\.4\.4, and 4\.3 is the oldest that works"):
         requirements.check(own_podman=False, cgroups=cgroups)
     for good in ("4.3.1", "5.4.2", "10.0.0-dev"):
         podman(good)
@@ -191,16 +191,17 @@ def test_a_host_without_podman_or_with_an_old_one_is_told_what_to_install(podman
 
 
 def test_control_groups_must_be_there_in_full(tmp_path, cgroups):
-    assert requirements.missing_controllers(cgroups) == []
+    requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").write_text("cpuset cpu io pids\n")  # a Raspberry Pi as it comes
     with pytest.raises(ConfigError, match=r"no control group for memory.*cgroup_enable=memory"):
         requirements.check(cgroups=cgroups)
     (cgroups / "cgroup.controllers").unlink()
     for name in ("cpu", "cpuacct", "devices", "freezer", "memory"):
         (tmp_path / name).mkdir()
-    assert requirements.missing_controllers(tmp_path) == ["pids"]
+    with pytest.raises(ConfigError, match="no control group for pids,"):
+        requirements.check(cgroups=tmp_path)
     (tmp_path / "pids").mkdir()
-    assert requirements.missing_controllers(tmp_path) == []
+    requirements.check(cgroups=tmp_path)
     (tmp_path / "unified").mkdir()
     (tmp_path / "unified" / "cgroup.controllers").write_text("hugetlb\n")
     with pytest.raises(ConfigError, match=r"of version 1, but hugetlb in version 2, and crun starts no container"):

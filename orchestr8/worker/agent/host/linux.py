@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 import trio
 
 from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
 from orchestr8.worker.agent.host import grpc_health, http_probe, measure, own_images
@@ -39,7 +40,6 @@ _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
     own_images.EXAMPLE_IMAGE: own_images.example_image,
 }
 _THREADS = 4
-_RESOLVED, _RESOLVED_STUB = "/run/systemd/resolve/resolv.conf", "127.0.0.53"
 _PORT = re.compile(r"^\s*(?:port\s+|listenaddress\s+(?:\[\S+\]|[^\s:\[]+):)(\d{1,5})\b", re.IGNORECASE | re.MULTILINE)
 
 
@@ -63,7 +63,7 @@ class LinuxHost:
         return await self._thread(self._files.pod_bytes, pod_uid)
 
     async def resolv_conf(self) -> str:
-        return await self._thread(_resolv_conf)
+        return await self._thread(resolv_conf)
 
     async def ssh_ports(self) -> frozenset[int]:
         return await self._thread(configured_ssh_ports, Path("/etc/ssh"))
@@ -183,13 +183,6 @@ def _facts(state: Path) -> HostFacts:
         os_image=release.get("PRETTY_NAME", "Linux").strip('"'),
         app_armor=_text("/sys/module/apparmor/parameters/enabled").startswith("Y"),
     )
-
-
-def _resolv_conf() -> str:
-    """Return the node's resolv.conf. Where systemd-resolved listens on the host's own loopback only, it names the
-    servers that resolved asks itself."""
-    text = _text("/etc/resolv.conf")
-    return _text(_RESOLVED) or text if f"nameserver {_RESOLVED_STUB}" in text else text
 
 
 def _text(path: str) -> str:

@@ -1,0 +1,42 @@
+"""Check this host before a command changes it, and print what checks have found."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+import click
+
+from orchestr8.cli.failures import CHECK_FAILED, Failure
+from orchestr8.cli.output import format_count
+from orchestr8.config import MasterSection, WorkerSection
+from orchestr8.doctor.host import check_host
+from orchestr8.doctor.model import problems_of
+from orchestr8.names import host_name
+from orchestr8.problems import FAILURE, Problem
+from orchestr8.terminal_text import sanitized, styled
+
+
+def require_fit_host(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
+    """Check this host for the roles ``master`` and ``worker``, and print the outcome to stderr.
+
+    Raises Failure with exit code 11 if one of them cannot work here; warnings stop nothing.
+    """
+    master = MasterSection(data_dir=str(data_dir)) if data_dir else MasterSection()
+    worker = WorkerSection(data_dir=str(data_dir)) if data_dir else WorkerSection()
+    checks = check_host(
+        name or host_name(), master=master if "master" in roles else None, worker=worker if "worker" in roles else None
+    )
+    problems = problems_of(checks)
+    print_problems(problems)
+    if any(each.severity == FAILURE for each in problems):
+        raise Failure(f"this host is not fit to be a {' and '.join(roles)}", "mend it as said above", CHECK_FAILED)
+    passed = sum(not each.problems for each in checks)
+    click.echo(f"checked this host: {format_count(passed, 'check')} passed", err=True)
+
+
+def print_problems(problems: Iterable[Problem], now: dt.datetime | None = None, *, err: bool = True) -> None:
+    for each in problems:
+        label = styled(f"{each.severity}: ", "red" if each.severity == FAILURE else "yellow", "bold")
+        click.echo(label + sanitized(each.text(now)), err=err)

@@ -1,0 +1,191 @@
+"""Read what the checks of a host need to know. Blocking; it changes nothing and judges nothing.
+
+Daemons call this too, so it keeps to what their units allow: a master sees no /proc/sys, and neither may call
+adjtimex(2), which is why systemd is asked about the clock.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from orchestr8.config import MasterSection, WorkerSection
+from orchestr8.doctor.model import TOOLS, CgroupFacts, CheckedHost, DiskFacts, MasterFacts, PodmanApi, WorkerFacts
+
+CGROUPS = Path("/sys/fs/cgroup")
+_SYSTEMD = Path("/run/systemd/system")
+_SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as the worker's unit has it
+_IMAGES = "/var/lib/containers"
+_NET = Path("/proc/sys/net")
+_SBIN = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # not every root shell has all in its PATH
+_ANSWER_SECONDS = 10
+_CLOCK_SECONDS = 3
+_SYNCS_MIN, _SYNCS_MAX, _SYNCS_SECONDS = 3, 100, 1.0
+_BLOCK_BYTES = 4096
+
+
+def gather(name: str, master: MasterSection | None, worker: WorkerSection | None, *, running: bool) -> CheckedHost:
+    """Return the facts for the roles whose settings are given. ``running``: they were started."""
+    return CheckedHost(
+        name=name,
+        running=running,
+        kernel=os.uname().release,
+        synchronised=_synchronised(),
+        time_zone=time.strftime("%Z"),
+        rtc_is_local="LOCAL" in _text(Path("/etc/adjtime")).split(),
+        master=_master(master) if master is not None else None,
+        worker=_worker(worker, running) if worker is not None else None,
+    )
+
+
+def _master(settings: MasterSection) -> MasterFacts:
+    folder = _nearest(settings.data_dir)
+    try:
+        return MasterFacts(disk=_disk(folder), sync_seconds=_sync_seconds(folder))
+    except OSError as error:
+        return MasterFacts(disk=_disk(folder), write_error=error.strerror or str(error))
+
+
+def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
+    disks = (_disk(_nearest(folder)) for folder in (settings.data_dir, _IMAGES))
+    swaps = (line.split()[0] for line in _text(Path("/proc/swaps")).splitlines()[1:])
+    return WorkerFacts(
+        cgroups=cgroups(),
+        podman_version=podman_version(),
+        podman_api=_podman_api(settings) if running else None,
+        missing_tools=tuple(tool for tool in TOOLS if shutil.which(tool, path=_SBIN) is None),
+        nft_version=_output("nft", "--version").partition(" v")[2].partition(" ")[0],
+        nft_error=_nft_error(),
+        disks=tuple({each.device: each for each in disks}.values()),
+        swaps=tuple(swaps),
+        forwards=_text(_NET / "ipv4/ip_forward").strip() == "1",
+        rp_filters={file.parent.name: int(_text(file) or 0) for file in _NET.glob("ipv4/conf/*/rp_filter")},
+        filters_bridges=_text(_NET / "bridge/bridge-nf-call-iptables").strip() == "1",
+        resolv_conf=resolv_conf(),
+    )
+
+
+def cgroups(root: Path = CGROUPS) -> CgroupFacts:
+    if (root / "cgroup.controllers").exists():
+        return CgroupFacts(version=2, controllers=tuple(_text(root / "cgroup.controllers").split()))
+    folders = tuple(sorted(each.name for each in root.glob("*") if each.is_dir()))
+    return CgroupFacts(version=1, controllers=folders, beside=tuple(_text(root / "unified/cgroup.controllers").split()))
+
+
+def podman_version() -> tuple[int, ...] | None:
+    """Return Podman's version; None: it is not installed; (): it does not say."""
+    program = shutil.which("podman")
+    if program is None:
+        return None
+    match = re.search(r"version (\d+)\.(\d+)(?:\.(\d+))?", _output(program, "--version"))
+    return tuple(int(each) for each in match.groups() if each) if match is not None else ()
+
+
+def resolv_conf() -> str:
+    """Return the host's resolv.conf. Where systemd-resolved listens on the host's own loopback only, it names the
+    servers that resolved asks itself."""
+    text = _text(Path("/etc/resolv.conf"))
+    return _text(Path("/run/systemd/resolve/resolv.conf")) or text if "nameserver 127.0.0.53" in text else text
+
+
+def _podman_api(settings: WorkerSection) -> PodmanApi:
+    """Ask Podman's service. The unit gives the worker systemd's socket by a variable, which a command does not see."""
+    own = Path(settings.run_dir) / "podman.sock"
+    error = _ping(settings.podman_socket or str(own))
+    if error and not settings.podman_socket and Path("/etc/systemd/system/orchestr8-worker.service").exists():
+        return PodmanApi(socket=_SYSTEMD_PODMAN, of_systemd=True, error=_ping(_SYSTEMD_PODMAN))
+    path = settings.podman_socket or str(own)
+    return PodmanApi(socket=path, of_systemd=path == _SYSTEMD_PODMAN, error=error)
+
+
+def _ping(path: str) -> str:
+    """Return why Podman's service does not answer at this socket, or ""."""
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(_ANSWER_SECONDS)
+            connection.connect(path)
+            connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
+            line = connection.recv(256).partition(b"\r\n")[0].decode(errors="replace")
+    except TimeoutError:
+        return f"it is silent for {_ANSWER_SECONDS} s"
+    except OSError as error:
+        return error.strerror or str(error)
+    return "" if line.split()[1:2] == ["200"] else f"it answers {line!r}"
+
+
+def _nft_error() -> str:
+    """Return why the kernel's rules cannot be listed, or ""."""
+    done = _run("nft", "list", "tables")
+    return done.stderr.strip().partition("\n")[0] if done is not None and done.returncode else ""
+
+
+def _synchronised() -> bool | None:
+    if not _SYSTEMD.is_dir():
+        return None
+    said = _output("timedatectl", "show", "--property=NTPSynchronized", "--value", seconds=_CLOCK_SECONDS)
+    return {"yes": True, "no": False}.get(said)
+
+
+def _nearest(folder: str) -> Path:
+    """Return the folder, or while it does not exist the one in which it will be made."""
+    path = Path(folder).absolute()
+    return next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 - it never raises
+
+
+def _disk(folder: Path) -> DiskFacts:
+    space = os.statvfs(folder)
+    return DiskFacts(
+        folder=str(folder),
+        mount_point=str(next(each for each in (folder, *folder.parents) if os.path.ismount(each))),
+        device=folder.stat().st_dev,
+        free_bytes=space.f_bavail * space.f_frsize,
+        total_bytes=space.f_blocks * space.f_frsize,
+        free_inodes=space.f_favail,
+        total_inodes=space.f_files,
+    )
+
+
+def _sync_seconds(folder: Path) -> tuple[float, ...]:
+    """Append blocks to a file without a name and make each safe, as the journal does. Raises OSError."""
+    durations: list[float] = []
+    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+        while len(durations) < _SYNCS_MIN or (len(durations) < _SYNCS_MAX and sum(durations) < _SYNCS_SECONDS):
+            file.write(bytes(_BLOCK_BYTES))
+            began = time.monotonic()
+            os.fdatasync(file.fileno())
+            durations.append(time.monotonic() - began)
+    return tuple(durations)
+
+
+def _output(*argv: str, seconds: float = _ANSWER_SECONDS) -> str:
+    done = _run(*argv, seconds=seconds)
+    return done.stdout.strip() if done is not None else ""
+
+
+def _run(*argv: str, seconds: float = _ANSWER_SECONDS) -> subprocess.CompletedProcess[str] | None:
+    """Run a tool; None: it is not there, or does not end in time."""
+    try:
+        return subprocess.run(
+            argv,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            errors="replace",
+            env={"PATH": _SBIN, "LC_ALL": "C"},
+            timeout=seconds,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+
+
+def _text(file: Path) -> str:
+    try:
+        return file.read_text(errors="replace")
+    except OSError:
+        return ""

@@ -1,0 +1,292 @@
+"""Judge what was read on a host: each check with what it found, and the command that mends it. Pure.
+
+A failure is what keeps a role from working at all; it stops an install. What a worker mends by itself when it starts,
+and what a busy moment may cause, is never a failure of a host that does not run yet.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+
+from orchestr8.doctor.model import TOOLS, CgroupFacts, CheckedHost, CheckResult, DiskFacts, MasterFacts, WorkerFacts
+from orchestr8.limits import MIB
+from orchestr8.problems import FAILURE, WARNING, Problem, Severity
+
+OLDEST_PODMAN = (4, 3)  # of Debian 12, the oldest that the tests run with
+INSTALL = (
+    "apt install --no-install-recommends podman crun conmon netavark catatonit nftables iproute2 iptables conntrack"
+    " wireguard-tools"
+)
+SET_CLOCK = "timedatectl set-ntp true  # without a time service: apt install systemd-timesyncd"
+SLOW_SYNC_SECONDS = 0.1
+
+_TOO_SLOW_SYNC_SECONDS = 0.25  # if even the quickest takes so long, the disk is not merely busy
+_OLDEST_KERNEL = (5, 14)  # which has net.ipv4.tcp_migrate_req
+_CONTROLLERS = {2: ("cpu", "memory", "pids"), 1: ("cpu", "cpuacct", "devices", "freezer", "memory", "pids")}
+_VERSION_2 = "systemd.unified_cgroup_hierarchy=1"
+_WITHOUT = {
+    "conntrack": "UDP keeps going to pods that have left their Service",
+    "wg": "traffic between nodes cannot be encrypted",
+}
+_CLUSTER_DNS = "169.254.1.1"
+_TUNNELS = ("o8vx", "o8wg")
+_STRICT = 1
+# The least that is to be free: (share, but no more than so many bytes). A worker's is where it starts to evict.
+_ROOM = {"master": (0.10, 2048 * MIB), "node": (0.15, 15 * 1024 * MIB)}
+_FULL = (0.02, 64 * MIB)
+_INODES_SHARE, _INODES_MIN = 0.05, 100
+
+
+def judge(host: CheckedHost) -> list[CheckResult]:
+    """Return every check that matters to the host's roles."""
+    checks = [_kernel(host), _clock(host), _time_zone(host)]
+    disks = [("master", host.master.disk)] if host.master is not None else []
+    disks += [("node", each) for each in host.worker.disks] if host.worker is not None else []
+    checks += [_room(host.name, disks), _inodes(host.name, disks)] if disks else []
+    if host.master is not None:
+        checks.append(_fsync(host, host.master))
+    if host.worker is not None:
+        checks += _of_worker(host, host.worker)
+    return checks
+
+
+def _problem(what: str, name: str, reason: str, cause: str, remedy: str, severity: Severity = WARNING) -> Problem:
+    return Problem(
+        reason=reason,
+        cause=cause,
+        hurts=f"{what} {name}",
+        remedy=remedy,
+        severity=severity,
+        hosts=(name,),
+        lasting=True,
+    )
+
+
+def _result(name: str, value: str, *problems: Problem | None) -> CheckResult:
+    return CheckResult(name, value, tuple(each for each in problems if each is not None))
+
+
+# -- every host ------------------------------------------------------------------------------------------------------
+
+
+def _kernel(host: CheckedHost) -> CheckResult:
+    version = tuple(map(int, re.findall(r"\d+", host.kernel)[:2]))
+    if host.worker is None or version >= _OLDEST_KERNEL:
+        return _result("kernel", _dotted(version))
+    cause = f"Linux {host.kernel} is older than {_dotted(_OLDEST_KERNEL)}: changes of Ingresses reset connections"
+    remedy = "apt install linux-image-$(dpkg --print-architecture) && reboot  # on Debian 12 or newer"
+    return _result("kernel", _dotted(version), _problem("node", host.name, "OldKernel", cause, remedy))
+
+
+def _clock(host: CheckedHost) -> CheckResult:
+    if host.synchronised is not False:
+        return _result("time service", "synchronised" if host.synchronised else "not known")
+    cause = "its clock is not synchronised, and certificates, tokens and schedules depend on it"
+    return _result("time service", "none", _problem("host", host.name, "ClockNotSynchronised", cause, SET_CLOCK))
+
+
+def _time_zone(host: CheckedHost) -> CheckResult:
+    if not host.rtc_is_local:
+        return _result("time zone", host.time_zone)
+    cause = "its hardware clock keeps local time, so it may boot an hour wrong when daylight saving time changes"
+    problem = _problem("host", host.name, "LocalHardwareClock", cause, "timedatectl set-local-rtc 0")
+    return _result("time zone", host.time_zone, problem)
+
+
+def _room(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
+    problems = []
+    for role, disk in disks:
+        wanted, least = (min(int(share * disk.total_bytes), most) for share, most in (_ROOM[role], _FULL))
+        if disk.free_bytes < wanted:
+            cause = f"the disk of {disk.folder} has {_size(disk.free_bytes)} free, and {_size(wanted)} should be"
+            severity: Severity = FAILURE if disk.free_bytes < least else WARNING
+            problems.append(_problem(role, name, "LowOnSpace", cause, _what_fills(disk, "-h"), severity))
+    return _result("disk", f"{_size(min(disk.free_bytes for _, disk in disks))} free", *problems)
+
+
+def _inodes(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
+    counted = [(role, disk) for role, disk in disks if disk.total_inodes]
+    problems = [
+        _problem(
+            role,
+            name,
+            "LowOnInodes",
+            f"the disk of {disk.folder} has room for only {disk.free_inodes} more files",
+            _what_fills(disk, "--inodes"),
+            FAILURE if disk.free_inodes < _INODES_MIN else WARNING,
+        )
+        for role, disk in counted
+        if disk.free_inodes < _INODES_SHARE * disk.total_inodes
+    ]
+    least = min((disk.free_inodes / disk.total_inodes for _, disk in counted), default=None)
+    return _result("inodes", "no limit" if least is None else f"{least:.0%} free", *problems)
+
+
+def _what_fills(disk: DiskFacts, unit: str) -> str:
+    return f"du -x -d3 {unit} {shlex.quote(disk.mount_point)} | sort -h | tail  # then delete what is not needed"
+
+
+# -- a master --------------------------------------------------------------------------------------------------------
+
+
+def _fsync(host: CheckedHost, master: MasterFacts) -> CheckResult:
+    if master.write_error:
+        cause = f"nothing can be written to {master.disk.folder}: {master.write_error}"
+        remedy = f"df -h {shlex.quote(master.disk.folder)}; dmesg | tail  # free space, or mend the file system"
+        return _result("fsync p99", "fails", _problem("master", host.name, "DiskNotWritable", cause, remedy, FAILURE))
+    durations = sorted(master.sync_seconds)
+    p99 = durations[math.ceil(0.99 * len(durations)) - 1]
+    too_slow = host.running and durations[0] > _TOO_SLOW_SYNC_SECONDS
+    return _result("fsync p99", f"{p99 * 1000:.1f} ms", slow_disk(host.name, p99, FAILURE if too_slow else WARNING))
+
+
+def slow_disk(name: str, p99_seconds: float, severity: Severity = WARNING) -> Problem | None:
+    """Return the problem of a master whose fsync takes so long, if it is one."""
+    if p99_seconds <= SLOW_SYNC_SECONDS:
+        return None
+    cause = f"its disk is slow: one fsync in a hundred takes {p99_seconds:.2f} s or more and writes wait"
+    remedy = "iostat -x 1 5  # stop who else writes to it, or give master.data_dir a faster disk"
+    return Problem(
+        reason="SlowDisk", cause=cause, hurts=f"master {name}", remedy=remedy, severity=severity, hosts=(name,)
+    )
+
+
+# -- a worker --------------------------------------------------------------------------------------------------------
+
+
+def _of_worker(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResult]:
+    name, version = host.name, worker.podman_version
+    yield _result("cgroups", f"version {worker.cgroups.version}", cgroup_problem(name, worker.cgroups))
+    yield _result("podman", "none" if version is None else _dotted(version), podman_problem(name, version))
+    if (api := worker.podman_api) is not None and version is not None:
+        silent = podman_silent(name, f"{api.socket}: {api.error}", of_systemd=api.of_systemd) if api.error else None
+        yield _result("podman API", "silent" if silent else "answers", silent)
+    yield _tools(name, worker.missing_tools)
+    if "nft" not in worker.missing_tools:
+        yield _nft(name, worker)
+    yield _swap(name, worker.swaps)
+    if worker.forwards:
+        yield _result("IP forwarding", "on")
+    elif host.running:
+        yield _result("IP forwarding", "off", no_forwarding(name))
+    else:
+        yield _result("IP forwarding", "off until the start")
+    yield _rp_filter(name, worker)
+    # Pods are routed and never bridged, so either state works. It is shown because Kubernetes needs it.
+    yield _result("br_netfilter", "on" if worker.filters_bridges else "off, not needed")
+    yield _resolv_conf(name, worker.resolv_conf)
+
+
+def cgroup_problem(name: str, cgroups: CgroupFacts) -> Problem | None:
+    """Return what is wrong with the control groups. A host that has a part of each version has neither in full."""
+    if missing := [each for each in _CONTROLLERS[cgroups.version] if each not in cgroups.controllers]:
+        cause = f"it has no control group for {' and '.join(missing)}, without which pods have no limits"
+        return _problem("node", name, "NoCgroup", cause, _boot_with(f"cgroup_enable=memory {_VERSION_2}"), FAILURE)
+    if cgroups.beside:
+        cause = (
+            f"it has control groups of version 1, but {' and '.join(cgroups.beside)} in version 2, and crun starts no"
+            " container on a mixture"
+        )
+        return _problem("node", name, "MixedCgroups", cause, _boot_with(_VERSION_2), FAILURE)
+    if cgroups.version == 1:
+        cause = "it has control groups of version 1: pods run, but Podman and systemd are giving that version up"
+        return _problem("node", name, "CgroupVersion1", cause, _boot_with(_VERSION_2))
+    return None
+
+
+def _boot_with(words: str) -> str:
+    return (
+        f"echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX {words}\"' >/etc/default/grub.d/cgroups.cfg"
+        " && update-grub && reboot  # without GRUB, add the words to the kernel's command line"
+    )
+
+
+def podman_problem(name: str, version: tuple[int, ...] | None) -> Problem | None:
+    if version is None:
+        return _problem("node", name, "NoPodman", "Podman is not installed", INSTALL, FAILURE)
+    if version and version < OLDEST_PODMAN:
+        cause = f"it has Podman {_dotted(version)}, and {_dotted(OLDEST_PODMAN)} is the oldest that works"
+        return _problem("node", name, "OldPodman", cause, f"{INSTALL}  # on Debian 12 or newer", FAILURE)
+    return None
+
+
+def podman_silent(name: str, why: str, *, of_systemd: bool) -> Problem:
+    remedy = (
+        "systemctl restart podman.socket podman.service"
+        if of_systemd
+        else "podman info  # says what keeps it from starting; the worker tries again by itself"
+    )
+    cause = f"Podman's service does not answer, so no pod starts or ends ({why})"
+    return _problem("node", name, "RuntimeNotReady", cause, remedy, FAILURE)
+
+
+def _tools(name: str, missing: Sequence[str]) -> CheckResult:
+    problems = (
+        _problem(
+            "node",
+            name,
+            "MissingTool",
+            f"{tool} is not installed, so {_WITHOUT.get(tool, 'pods get no network')}",
+            f"apt install {TOOLS[tool]}",
+            WARNING if tool in _WITHOUT else FAILURE,
+        )
+        for tool in missing
+    )
+    return _result("tools", f"no {', '.join(missing)}" if missing else "all", *problems)
+
+
+def _nft(name: str, worker: WorkerFacts) -> CheckResult:
+    if not worker.nft_error:
+        return _result("nftables", worker.nft_version)
+    cause = f"the kernel takes no rules of nftables, so Services do not work ({worker.nft_error})"
+    remedy = "modprobe nf_tables  # after an upgrade of the kernel: reboot"
+    return _result("nftables", "fails", _problem("node", name, "NoNftables", cause, remedy, FAILURE))
+
+
+def _swap(name: str, swaps: Sequence[str]) -> CheckResult:
+    on_disk = [each for each in swaps if not each.startswith("/dev/zram")]
+    if not on_disk:
+        return _result("swap", "in memory" if swaps else "off")
+    cause = (
+        f"it swaps to {', '.join(on_disk)}: Secrets of pods may be written there, and it slows down before it evicts"
+    )
+    return _result("swap", "on", _problem("node", name, "SwapOn", cause, "swapoff -a  # and remove it from /etc/fstab"))
+
+
+def no_forwarding(name: str) -> Problem:
+    remedy = "sysctl -w net.ipv4.ip_forward=1  # and remove what sets it to 0 from /etc/sysctl.d"
+    return _problem("node", name, "NoForwarding", "it forwards no packets, so pods reach nobody", remedy, FAILURE)
+
+
+def _rp_filter(name: str, worker: WorkerFacts) -> CheckResult:
+    """Judge the tunnels only; on other links any mode works. The kernel takes the larger of ``all`` and the link's."""
+    everywhere = worker.rp_filters.get("all", 0)
+    tunnels = {link: max(everywhere, mode) for link, mode in worker.rp_filters.items() if link.startswith(_TUNNELS)}
+    strict = sorted(link for link, mode in tunnels.items() if mode == _STRICT)
+    if not strict:
+        return _result("rp_filter", "fits")
+    cause = f"rp_filter is strict on {' and '.join(strict)}, so packets are lost while keys or the overlay change"
+    remedy = "sysctl -w " + " ".join(f"net.ipv4.conf.{link}.rp_filter=2" for link in strict)
+    return _result("rp_filter", "strict", _problem("node", name, "StrictReversePath", cause, remedy))
+
+
+def _resolv_conf(name: str, text: str) -> CheckResult:
+    servers = re.findall(r"(?m)^\s*nameserver\s+(\S+)", text)
+    if set(servers) != {_CLUSTER_DNS}:
+        return _result("resolv.conf", "no loop" if servers else "no server")
+    cause = (
+        f"its resolv.conf names only the cluster's own DNS, {_CLUSTER_DNS}, which finds nobody to ask for other names"
+    )
+    remedy = "echo nameserver ADDRESS >>/etc/resolv.conf  # that of your network's name server"
+    return _result("resolv.conf", "loop", _problem("node", name, "ResolverLoop", cause, remedy))
+
+
+def _dotted(version: Sequence[int]) -> str:
+    return ".".join(map(str, version)) or "not known"
+
+
+def _size(size_bytes: int) -> str:
+    return f"{size_bytes / (1024 * MIB):.1f} GiB" if size_bytes >= 1024 * MIB else f"{size_bytes // MIB} MiB"
