@@ -12,6 +12,9 @@ INSTANCE_TYPE_LABEL = "node.kubernetes.io/instance-type"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 REGION_LABEL = "topology.kubernetes.io/region"
 
+# Annotation of a node that is to be uncordoned after a reboot: the boot ID that it had before
+REBOOTS_FROM = "orchestr8.io/reboots-from"
+
 # Taints of nodes
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 UNREACHABLE_TAINT = "node.kubernetes.io/unreachable"

@@ -6,6 +6,7 @@ up afresh. The present addresses of the masters are cached too, so that a kubeco
 
 from __future__ import annotations
 
+import builtins
 import functools
 import json
 import time
@@ -84,6 +85,12 @@ class Cluster:
         self._reads_stale = True
         self.api.close()
         self.api = self.another_api()
+
+    def use_masters(self, masters: Sequence[dict[str, Any]]) -> None:
+        """Ask these masters first from now on: the one that has answered so far may have been removed."""
+        servers = [*self._servers_of(masters), *self.access.servers]
+        self.api.close()
+        self.api = ApiClient(self.access, servers)
 
     def another_api(self) -> ApiClient:
         """Open another connection, for use in another thread."""
@@ -186,9 +193,11 @@ class Cluster:
             masters = self.api.get("/orchestr8/v1/masters").get("masters") or ()
         except Orchestr8Error:
             return
+        _write_cache(self._cache("servers"), {"mark": self.api.masters_mark, "servers": self._servers_of(masters)})
+
+    def _servers_of(self, masters: Sequence[dict[str, Any]]) -> builtins.list[str]:
         port = urlsplit(self.api.server).port or 443
-        servers = [f"https://{host_port(each['address'].rpartition(':')[0], port)}" for each in masters]
-        _write_cache(self._cache("servers"), {"mark": self.api.masters_mark, "servers": servers})
+        return [f"https://{host_port(each['address'].rpartition(':')[0], port)}" for each in masters]
 
     def _cache(self, what: str, server: str = "") -> Path:
         """Return the path of a cache file for this cluster, which its CA identifies, or for one server of it."""

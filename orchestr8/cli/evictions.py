@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import datetime as dt
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -18,7 +18,7 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.client.resources import Resource
-from orchestr8.errors import NotFound, TooManyRequests
+from orchestr8.errors import BadRequest, Forbidden, NotFound, TooManyRequests
 
 _ASK_AGAIN_SECONDS = 5.0
 _POLL_SECONDS = 0.5
@@ -29,12 +29,13 @@ Pod = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class DrainRules:
-    """Hold what the user allows a drain to do."""
+    """Hold what the user allows a drain to do. ``data_option`` is the one that sets ``delete_emptydir_data``."""
 
     force: bool = False
     ignore_daemonsets: bool = False
     delete_emptydir_data: bool = False
     forget_after_seconds: int = 0
+    data_option: str = "--delete-emptydir-data"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +66,7 @@ def decide(pod: Pod, rules: DrainRules, now: dt.datetime, has_daemon_set: Callab
             return DrainDecision(is_removed=False, problem="Pods whose DaemonSet is gone (use --force to override)")
     has_data = any("emptyDir" in volume for volume in pod["spec"].get("volumes") or ())
     if has_data and not rules.delete_emptydir_data:
-        return DrainDecision(
-            is_removed=False, problem="Pods with local storage (use --delete-emptydir-data to override)"
-        )
+        return DrainDecision(is_removed=False, problem=f"Pods with local storage (use {rules.data_option} to override)")
     if owner is None:
         if not rules.force:
             return DrainDecision(is_removed=False, problem="Pods that declare no controller (use --force to override)")
@@ -143,6 +142,7 @@ class PodRemoval:
     def run(self, pods: Iterable[Pod]) -> None:
         """Remove the pods and return when all are gone. Raises Failure that lists those that are left, and why."""
         remaining = [_Leaving(pod) for pod in pods]
+        total = len(remaining)
         deadline = time.monotonic() + self.timeout_seconds if self.timeout_seconds else float("inf")
         resource = self.cluster.find("pods")
         with output.ProgressLine() as progress:
@@ -155,10 +155,11 @@ class PodRemoval:
                 )
                 if not remaining:
                     return
-                descriptions = [f"{_name(each.pod)} ({each.waits_for or 'ending'})" for each in remaining]
+                descriptions = [f"{_name(each.pod)} ({each.waits_for or _until_when(each.pod)})" for each in remaining]
                 if time.monotonic() >= deadline:
                     raise Failure(f"still there: {', '.join(descriptions)}", "run it again to continue", TIMED_OUT)
-                progress.update(f"{len(remaining)} pods left: {descriptions[0]}" + (" ..." if remaining[1:] else ""))
+                gone = f"{total - len(remaining)} of {total} pods gone"
+                progress.update(f"{gone}; {descriptions[0]}" + (" ..." if remaining[1:] else ""))
                 time.sleep(_POLL_SECONDS)
 
     def _ask(self, resource: Resource, leaving: _Leaving, progress: output.ProgressLine) -> None:
@@ -195,6 +196,7 @@ class PodRemoval:
         except NotFound:
             current = None
         if current is not None and current["metadata"].get("uid") == metadata.get("uid"):
+            leaving.pod = current
             if not _is_overdue(current, self.rules, dt.datetime.now(dt.UTC)):
                 return False
             seconds = self.rules.forget_after_seconds
@@ -204,6 +206,15 @@ class PodRemoval:
         return True
 
 
+def _until_when(pod: Pod) -> str:
+    """Say how long a pod that may go can still take."""
+    metadata = pod["metadata"]
+    if finalizers := metadata.get("finalizers"):
+        return f"ending, and kept until its finalizers are removed: {', '.join(finalizers)}"
+    deadline = metadata.get("deletionTimestamp")
+    return f"ending, killed at {dt.datetime.fromisoformat(deadline).astimezone():%X}" if deadline else "ending"
+
+
 def _name(pod: Pod) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
@@ -211,3 +222,20 @@ def _name(pod: Pod) -> str:
 def print_dry_run(pods: Iterable[Pod]) -> None:
     for pod in pods:
         click.echo(f"evicting pod {_name(pod)} (dry run)")
+
+
+def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], earlier: Sequence[Pod] = ()) -> None:
+    """Say on standard error where each pod would go, once the ``earlier`` ones have moved, and what it waits for."""
+    if not pods:
+        return
+    keys = [(pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in (*earlier, *pods)]
+    try:
+        moves = cluster.api.request("POST", "/orchestr8/v1/forecast", {"nodes": nodes, "pods": keys}).json()["moves"]
+    except (NotFound, Forbidden, BadRequest):  # an older master, no administrator, or too many: the drain needs none
+        return
+    names = set(map(_name, pods))
+    for move in moves:
+        if (name := f"{move['namespace']}/{move['name']}") in names:
+            where = ": ".join(filter(None, (move["node"] or "nowhere", move["reason"])))
+            waits = f"; waits for {move['waitsFor']}" if move["waitsFor"] else ""
+            click.echo(f"  {name} -> {where}{waits}", err=True)

@@ -139,7 +139,7 @@ def _own_api_action(request: Request) -> _Action | None:
             return _Action(verb, "volumes", namespace, claim)
         case ["backups", name]:
             return _Action("get", "backups", name=name)
-        case ["backups" | "masters" as resource, name, verb]:
+        case ["backups" | "masters" | "nodes" as resource, name, verb]:
             return _Action(verb, resource, name=name)
     return None
 

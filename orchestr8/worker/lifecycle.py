@@ -20,7 +20,7 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
 _PID, _MARK = "pid", "shutdown"
-_SYSTEMD = Path("/run/systemd/system")
+SYSTEMD = Path("/run/systemd/system")
 _ASK_SECONDS = 5.0
 
 
@@ -57,7 +57,7 @@ def mark_shutdown(run_dir: Path) -> None:
     (run_dir / _MARK).touch(mode=0o600)
 
 
-async def host_shuts_down(run_dir: Path, systemd: Path = _SYSTEMD) -> bool:
+async def host_shuts_down(run_dir: Path, systemd: Path = SYSTEMD) -> bool:
     """Return whether it is the host that stops, not only this worker."""
     if await trio.Path(run_dir / _MARK).exists():
         return True

@@ -27,6 +27,7 @@ from orchestr8.worker.agent.agent import run_agent
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.masters import link
 from orchestr8.worker.dns.server import DnsServer
+from orchestr8.worker.host_control import host_control_service
 from orchestr8.worker.network import host_address
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import open_podman
@@ -82,6 +83,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 chance,
                 state_dir=folder,
                 run_dir=run_dir,
+                host_services=(host_control_service(worker),),
             )
             shutdown = await nursery.start(agent)
             lifetime.ready(f"node {worker.name} runs its pods")

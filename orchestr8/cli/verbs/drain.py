@@ -6,9 +6,10 @@ from collections.abc import Sequence
 
 import click
 
+from orchestr8.cli import hosts
 from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.evictions import DrainRules, PodRemoval, pods_to_remove, print_dry_run
+from orchestr8.cli.evictions import DrainRules, Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
@@ -54,11 +55,14 @@ def uncordon(cluster: Cluster, nodes: tuple[str, ...], selector: str | None, sen
 Examples:
   orchestr8 drain w1 --ignore-daemonsets --delete-emptydir-data    before w1 is updated or switched off
   orchestr8 uncordon w1                                            and when it is back
-  orchestr8 drain w1 --ignore-daemonsets --dry-run=client          which pods would leave
+  orchestr8 drain w1 --ignore-daemonsets --dry-run                 where each pod would go, and what it waits for
+  orchestr8 drain w1 --reboot                                      drain, reboot the host, wait for it, uncordon
+  orchestr8 drain -l rack=3 --reboot                               the same, one node after the other
 """
 )
 @_nodes
 @_selector
+@click.option("--reboot", is_flag=True, help="Then reboot the host and uncordon it; implies --ignore-daemonsets.")
 @click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
 @click.option("--ignore-daemonsets", is_flag=True, help="Leave pods of DaemonSets on the node.")
 @click.option(
@@ -81,6 +85,7 @@ def drain(
     cluster: Cluster,
     nodes: tuple[str, ...],
     selector: str | None,
+    reboot: bool,
     pod_selector: str | None,
     ignore_daemonsets: bool,
     delete_emptydir_data: bool,
@@ -92,21 +97,39 @@ def drain(
     sender: ChangeSender,
 ) -> None:
     """Evict all pods from nodes, within their disruption budgets."""
-    rules = DrainRules(force, ignore_daemonsets, delete_emptydir_data, skip_wait_for_delete_timeout)
+    rules = DrainRules(force, ignore_daemonsets or reboot, delete_emptydir_data, skip_wait_for_delete_timeout)
     removal = PodRemoval(
         cluster, grace_period, duration_seconds(timeout), not disable_eviction, sender.is_checked_only, rules
     )
     items = _chosen(cluster, nodes, selector)
+    if not reboot:
+        _drain(cluster, items, pod_selector, removal, sender)
+        return
+    for item in items:
+        hosts.check_reboot(cluster, item)
+        _drain(cluster, [item], pod_selector, removal, sender)
+        if not sender.is_dry:
+            hosts.reboot_and_wait(cluster, item, removal.timeout_seconds or hosts.REBOOT_SECONDS)
+        sender.show(item, cluster.get(item), "rebooted and uncordoned")
+
+
+def _drain(
+    cluster: Cluster, items: Sequence[ResourceRef], pod_selector: str | None, removal: PodRemoval, sender: ChangeSender
+) -> None:
+    """Cordon all nodes, then empty one after the other. One that fails does not keep the others from it."""
     _schedulable(cluster, items, sender, is_schedulable=False)
     failed: list[Failure] = []
+    still_there: list[Pod] = []  # what a dry run has taken for moved
     for item in items:
         try:
-            pods = pods_to_remove(cluster, item.name, pod_selector, rules)
+            pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
+            print_forecast(cluster, [each.name for each in items], pods, still_there)
             print_dry_run(pods) if sender.is_local else removal.run(pods)
         except Failure as failure:
             failed.append(failure)
             failure.show()
         else:
+            still_there += pods if sender.is_dry else []
             sender.show(item, cluster.get(item), "drained")
     if failed:
         raise SystemExit(failed[0].exit_code)

@@ -14,10 +14,10 @@ import click
 
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.hosts import MASTERS_PATH
 from orchestr8.cli.output import format_duration
 from orchestr8.names import with_port
 
-PATH = "/orchestr8/v1/masters"
 RPC_PORT = 7443
 
 
@@ -33,7 +33,7 @@ Examples:
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
     """List the masters with their role and how far they have replicated."""
-    answer = cluster.api.get(PATH)
+    answer = cluster.api.get(MASTERS_PATH)
     if output_format:
         output.show_object(answer, output_format)
         return
@@ -170,7 +170,7 @@ def _last_contact(master: Mapping[str, Any]) -> str:
 
 
 def _post(cluster: Cluster, what: str, body: dict[str, Any]) -> dict[str, Any]:
-    answer: dict[str, Any] = cluster.api.request("POST", f"{PATH}/{what}".rstrip("/"), body).json()
+    answer: dict[str, Any] = cluster.api.request("POST", f"{MASTERS_PATH}/{what}".rstrip("/"), body).json()
     return answer
 
 

@@ -1,9 +1,4 @@
-"""Keep pods off nodes, for `orchestr8 taint`, and declare a node dead, for `orchestr8 node fence`.
-
-Pods of a StatefulSet are not replaced while their node is only silent: cut off from the masters, it may still run them.
-Fencing says that it does not. It sets the taint ``node.kubernetes.io/out-of-service``, as `kubectl taint` may do as
-well (Kubernetes, "Non-graceful node shutdown").
-"""
+"""Keep pods off nodes, for `orchestr8 taint`."""
 
 from __future__ import annotations
 
@@ -12,20 +7,15 @@ from typing import Any, NamedTuple
 
 import click
 
-from orchestr8.api.status import document_is_ready
-from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.cli.changes import ChangeSender, send_change, with_change_options
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
-from orchestr8.cli.http import MERGE
+from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.errors import BadRequest, NotFound
 
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 Taint = dict[str, Any]
-TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
-_TRIES = 10
 
 
 class _Change(NamedTuple):
@@ -100,62 +90,3 @@ def _change(word: str) -> _Change:
     if effect not in _EFFECTS and (effect or bare == word):
         raise BadRequest(f"{word}: write KEY=VALUE:EFFECT, the effect one of {', '.join(_EFFECTS)}")
     return _Change(key, value, effect, bare != word)
-
-
-@click.group(
-    epilog="""\b
-Examples:
-  orchestr8 node fence w2       the host is off for sure: its pods may run elsewhere
-  orchestr8 node unfence w2     it is back
-"""
-)
-def node() -> None:
-    """Declare that a node is off for good, or that it is back."""
-
-
-@node.command(
-    epilog="""\b
-Example:
-  orchestr8 node fence w2       after you have made sure that the host w2 is off
-"""
-)
-@click.argument("name", metavar="NODE", shell_complete=complete_names("nodes"))
-@with_cluster
-def fence(cluster: Cluster, name: str) -> None:
-    """Declare a node dead, so that all its pods are replaced, also those of StatefulSets.
-
-    Make sure first that the host is off.
-    """
-    item = ResourceRef(cluster.find("nodes"), name)
-    document = cluster.get(item)
-    if document_is_ready(document):
-        raise BadRequest(f"node {name} is Ready: switch it off first; to move its pods away: orchestr8 drain {name}")
-    _replace_taint(cluster, item, [TAINT])
-    click.echo(f"node {name} fenced: its pods are replaced elsewhere; when it is back: orchestr8 node unfence {name}")
-
-
-@node.command()
-@click.argument("name", metavar="NODE", shell_complete=complete_names("nodes"))
-@with_cluster
-def unfence(cluster: Cluster, name: str) -> None:
-    """Let pods run on the node again."""
-    _replace_taint(cluster, ResourceRef(cluster.find("nodes"), name), [])
-    click.echo(f"node {name} unfenced")
-
-
-def _replace_taint(cluster: Cluster, item: ResourceRef, taints: list[dict[str, str]]) -> None:
-    """Replace our taint on the node by ``wanted``. Try again when somebody else changes its taints meanwhile."""
-    for attempt in range(_TRIES):
-        document = cluster.get(item)
-        others = [taint for taint in document["spec"].get("taints") or () if taint["key"] != TAINT["key"]]
-        change: dict[str, Any] = {
-            "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
-            "spec": {"taints": [*others, *taints]},
-        }
-        try:
-            cluster.api.request("PATCH", cluster.path(item), change, content_type=MERGE)
-        except Conflict:
-            if attempt == _TRIES - 1:
-                raise
-        else:
-            return

@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
-from orchestr8.master.apiserver.verbs import images, masters
+from orchestr8.master.apiserver.verbs import hosts, images, masters
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
@@ -68,6 +68,10 @@ class PathHandler:
             return await masters.answer(self._deps, request, parts[3:])
         if parts[:3] == ["orchestr8", "v1", "images"]:
             return await images.answer(self._deps, request, parts[3:], identity)
+        if parts[:3] == ["orchestr8", "v1", "nodes"]:
+            return await hosts.control(self._deps, request, parts[3:], identity)
+        if parts == ["orchestr8", "v1", "forecast"] and request.method == "POST":
+            return await hosts.forecast_moves(self._deps, request)
         if attributes.verb != "get":
             raise NotFound(NO_SUCH_RESOURCE)
         match parts:

@@ -36,6 +36,7 @@ _WORKER_STREAMS = (
     "image.blob.put",
     "image.blob.get",
     "host.ping",
+    "host.control",
     "kubelet.get",
 )
 _REDIAL_SECONDS_MAX = 5.0

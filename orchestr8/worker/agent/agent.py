@@ -17,7 +17,7 @@ what runs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -29,6 +29,7 @@ from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import Network
+from orchestr8.rpc.service import RpcService
 from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
@@ -88,6 +89,7 @@ async def run_on(
     clock: Clock,
     random: Random,
     on_heartbeat: Callable[[Heartbeat | None], None] = lambda beat: None,
+    host_services: Sequence[RpcService] = (),
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on any host, as ``main.run_agent`` does on the real one. ``task_status`` gets what stops the pods
@@ -226,7 +228,8 @@ async def run_on(
         service.include(VolumeTransferService(host.volumes, assignments).service)
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, loader.received))
-        service.include(kubelet_paths.service)
+        for each in (kubelet_paths.service, *host_services):
+            service.include(each)
         session = Session(
             context,
             link,
@@ -309,13 +312,15 @@ async def run_agent(
     *,
     state_dir: Path,
     run_dir: Path,
+    host_services: Sequence[RpcService] = (),
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on this host until it is cancelled; pods stay.
 
     ``task_status`` is started when the pods that are to run here are known and looked after, or when the runtime is
     silent and they must wait. It gets what stops them when the host shuts down. ``state_dir`` survives a reboot;
-    ``run_dir`` does not, and holds what may never touch a disk. Raises ConfigError for unreadable settings.
+    ``run_dir`` does not, and holds what may never touch a disk. ``host_services`` are offered to the masters
+    beside the agent's own. Raises ConfigError for unreadable settings.
     """
     host = await open_host(state_dir, run_dir, random)
     with HeartbeatThread(rpc_network) as thread:
@@ -329,5 +334,6 @@ async def run_agent(
             clock=clock,
             random=random,
             on_heartbeat=thread.sent,
+            host_services=host_services,
             task_status=task_status,
         )

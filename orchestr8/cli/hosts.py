@@ -1,0 +1,122 @@
+"""Reboot a node's host or change its roles from afar, and wait for the result."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from orchestr8.api.status import document_is_ready
+from orchestr8.api.well_known import REBOOTS_FROM
+from orchestr8.cli import output
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.http import MERGE
+from orchestr8.errors import Conflict, DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
+
+MASTERS_PATH = "/orchestr8/v1/masters"
+REBOOT_SECONDS = 900.0
+RECONNECT_SECONDS = 60.0
+_POLL_SECONDS = 0.5
+
+Document = dict[str, Any]
+
+
+def ask_host(cluster: Cluster, node: str, action: str, **params: str) -> None:
+    """Have the node's worker carry out an action of master/apiserver/verbs/hosts.py."""
+    cluster.api.request("POST", f"/orchestr8/v1/nodes/{quote(node, safe='')}/{action}", params)
+
+
+def list_masters(cluster: Cluster) -> list[Document]:
+    masters: list[Document] = cluster.api.get(MASTERS_PATH)["masters"]
+    return masters
+
+
+def master_on(node: Document, masters: Sequence[Document]) -> Document | None:
+    """Return the master that shares a host with the node: it has its name or one of its addresses."""
+    addresses = {each["address"] for each in node.get("status", {}).get("addresses") or ()}
+    by_name = (each for each in masters if each["name"] == node["metadata"]["name"])
+    by_address = (each for each in masters if each["address"].rpartition(":")[0].strip("[]") in addresses)
+    return next(by_name, None) or next(by_address, None)
+
+
+def missing_for_quorum(leaving: Document, masters: Sequence[Document]) -> list[str]:
+    """Return the absent voters, if the cluster would lose its quorum without them and ``leaving``."""
+    voters = [each for each in masters if each["role"] != "learner"]
+    absent = [each["name"] for each in voters if not each["connected"] and each is not leaving]
+    return absent if leaving in voters and 2 * (len(voters) - len(absent) - 1) <= len(voters) else []
+
+
+def check_reboot(cluster: Cluster, item: ResourceRef) -> Document | None:
+    """Return the master on the node's host, if any. Raises Conflict if the host cannot or must not reboot now."""
+    node, masters = cluster.get(item), list_masters(cluster)
+    if not document_is_ready(node):
+        raise Conflict(f"node {item.name} is not Ready, so it cannot be asked to reboot: orchestr8 status")
+    master = master_on(node, masters)
+    if master is not None and (absent := missing_for_quorum(master, masters)):
+        raise Conflict(f"a reboot of {item.name} would cost the quorum: first bring back {', '.join(absent)}")
+    return master
+
+
+def reboot_and_wait(cluster: Cluster, item: ResourceRef, timeout_seconds: float) -> None:
+    """Reboot a drained node's host, and return when the cluster has uncordoned it and its master follows again."""
+    master = check_reboot(cluster, item)
+    if master is not None and master["role"] == "leader":
+        with contextlib.suppress(Conflict):  # no other voter can take over
+            leader = cluster.api.request("POST", f"{MASTERS_PATH}/transfer-leadership", {}).json()["leader"]
+            click.echo(f"master {leader} leads")
+    boot_id = cluster.get(item)["status"]["nodeInfo"]["bootID"]
+    _annotate(cluster, item, boot_id)
+    click.echo(f"{item.text} reboots; it is uncordoned when it is Ready again")
+    try:
+        ask_host(cluster, item.name, "reboot", boot_id=boot_id)
+    except OutcomeUnknown:
+        pass  # the host may have gone down with the answer
+    except Orchestr8Error as error:
+        _annotate(cluster, item, None)
+        hint = f"reboot it by hand, then: orchestr8 uncordon {item.name}"
+        raise Failure(f"node {item.name} is drained, but does not reboot: {error.message}", hint) from error
+
+    def awaited() -> str:
+        node = cluster.get(item)
+        if node["status"]["nodeInfo"]["bootID"] == boot_id:
+            return f"{item.name} has not booted again"
+        if REBOOTS_FROM in (node["metadata"].get("annotations") or {}):
+            return f"{item.name} has booted and is not Ready"
+        return "" if master is None else awaited_of_master(cluster, master["name"], must_vote=False)
+
+    wait_while(awaited, timeout_seconds, "the cluster uncordons it when it is Ready: orchestr8 status")
+
+
+def awaited_of_master(cluster: Cluster, name: str, *, must_vote: bool) -> str:
+    """Return what is still missing of the master, or ""."""
+    master = next((each for each in list_masters(cluster) if each["name"] == name), None)
+    if master is None or not master["connected"]:
+        return f"master {name} is not there"
+    return f"master {name} catches up" if must_vote and master["role"] == "learner" else ""
+
+
+def wait_while(awaited: Callable[[], str], timeout_seconds: float, hint: str) -> None:
+    """Show what ``awaited`` returns until it returns "". Masters may be away meanwhile. Raises Failure."""
+    deadline = time.monotonic() + timeout_seconds
+    with output.ProgressLine() as progress:
+        while True:
+            try:
+                what = awaited()
+            except (Unavailable, DeadlineExceeded):
+                what = "no master answers"
+            if not what:
+                return
+            if time.monotonic() >= deadline:
+                raise Failure(f"after {output.format_duration(timeout_seconds)}: {what}", hint, TIMED_OUT)
+            progress.update(what)
+            time.sleep(_POLL_SECONDS)
+
+
+def _annotate(cluster: Cluster, item: ResourceRef, boot_id: str | None) -> None:
+    change = {"metadata": {"annotations": {REBOOTS_FROM: boot_id}}}
+    cluster.api.request("PATCH", cluster.path(item), change, content_type=MERGE)

@@ -1,0 +1,104 @@
+"""Reboots this host, and starts and stops its roles, when a master asks. systemd does the work."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import trio
+
+from orchestr8 import config
+from orchestr8.errors import Conflict
+from orchestr8.logs import get_logger
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.worker import lifecycle
+from orchestr8.worker.disk import remove_tree
+
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_COMMAND_SECONDS = 120
+_OUTPUT_CHARACTERS = 2000
+
+RunCommand = Callable[[Sequence[str], str], Awaitable[None]]
+
+
+class _Action(msgspec.Struct, frozen=True, tag_field="action"):
+    pass
+
+
+class _Reboot(_Action, frozen=True, tag="reboot"):
+    boot_id: str
+
+
+class _StartMaster(_Action, frozen=True, tag="start-master"):
+    address: Annotated[str, msgspec.Meta(pattern=r"\A[\w.:\[\]-]+\Z")]  # systemd would expand a $
+    token: str
+
+
+class _StopMaster(_Action, frozen=True, tag="stop-master"):
+    members: tuple[str, ...]
+
+
+class _StopWorker(_Action, frozen=True, tag="stop-worker"):
+    pass
+
+
+async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
+    """Run a command that asks systemd for something. Raises Conflict with its last words."""
+    if not await trio.Path(lifecycle.SYSTEMD).is_dir():
+        raise Conflict("systemd does not run on this host")
+    with trio.move_on_after(_COMMAND_SECONDS):
+        options: dict[str, Any] = {"capture_stdout": True, "stderr": subprocess.STDOUT, "check": False}
+        done = await trio.run_process(command, stdin=stdin.encode(), **options)
+        if done.returncode:
+            raise Conflict(done.stdout.decode(errors="replace").strip()[-_OUTPUT_CHARACTERS:])
+        return
+    raise Conflict(f"{command[0]} has not ended within {_COMMAND_SECONDS} s")
+
+
+def host_control_service(worker: config.WorkerSection, run: RunCommand = run_with_systemd) -> RpcService:
+    """Return the service by which masters ask."""
+
+    async def control(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        action = msgspec.convert(params, _Reboot | _StartMaster | _StopMaster | _StopWorker)
+        get_logger().info("a master asks this host to act", action=params["action"])
+        try:
+            await _carry_out(action, worker, run)
+        except OSError as error:
+            raise Conflict(f"{error.filename}: {error.strerror}") from error
+        await stream.send({})
+
+    return RpcService(streams={"host.control": control}, roles=(MASTERS,))
+
+
+async def _carry_out(action: _Action, worker: config.WorkerSection, run: RunCommand) -> None:
+    match action:
+        case _Reboot(boot_id):
+            if boot_id == (await trio.Path(_BOOT_ID).read_text()).strip():
+                await run(["systemctl", "reboot"], "")
+        case _StartMaster(address, token):
+            await run(_join_command(worker, address), token)
+        case _StopMaster(members):
+            await _stop_master(members, run)
+        case _StopWorker():
+            await run(["systemctl", "disable", "orchestr8-worker.service"], "")
+            await trio.to_thread.run_sync(lifecycle.mark_shutdown, Path(worker.run_dir))
+            await run(["systemctl", "stop", "--no-block", "orchestr8-worker.service"], "")
+
+
+def _join_command(worker: config.WorkerSection, address: str) -> list[str]:
+    """Return the command that joins as a master, in a unit of its own: the worker's has too few rights."""
+    own = [f"--own-address={worker.address}"] if worker.address else []
+    join = ["orchestr8", "join", "--master", "--start", f"--name={worker.name}", *own, "--", address]
+    return ["systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--setenv=HOME=/root", *join]
+
+
+async def _stop_master(members: Sequence[str], run: RunCommand) -> None:
+    """Stop this host's master and delete its state, which holds the cluster's keys. Raises Conflict for a member."""
+    master = (await trio.to_thread.run_sync(config.load_master)).master
+    if master.name in members:
+        raise Conflict(f"master {master.name} is still a member: orchestr8 master remove {master.name}")
+    await run(["systemctl", "disable", "--now", "orchestr8-master.service"], "")
+    await trio.to_thread.run_sync(remove_tree, Path(master.data_dir))

@@ -1,0 +1,239 @@
+"""`drain --reboot` and `node remove | promote | demote` against the real API, with hosts that act as they are asked.
+
+tests/install/ has the same on hosts with systemd.
+"""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.well_known import REBOOTS_FROM
+from orchestr8.cli.hosts import master_on, missing_for_quorum
+from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.controllers import reboot
+from orchestr8.raft.membership.members import Members
+from orchestr8.store.command import Key
+from tests.unit.cli.kubectl_comparison import both
+from tests.unit.cli.test_drain import NODES, owned
+from tests.unit.master.apiserver.fakes import FakeMasters, FakeWorker
+from tests.unit.master.apiserver.samples import PODS, pod
+
+MERGE = "application/merge-patch+json"
+
+
+def master(name, role="voter", connected=True):
+    return {"name": name, "role": role, "connected": connected, "address": "127.0.0.1:7443"}
+
+
+def status(boot_id="first", ready="True"):
+    conditions = [{"type": "Ready", "status": ready}]
+    return {"status": {"nodeInfo": {"bootID": boot_id}, "conditions": conditions, "allocatable": {"pods": "10"}}}
+
+
+class Hosts(FakeMasters):
+    """The masters and the workers' hosts. ``asked`` has what both were asked, in order."""
+
+    def __init__(self, api, masters):
+        super().__init__()
+        self.api, self.masters, self.refusal = api, masters, None
+
+    async def describe(self):
+        return {"leader": self.masters[0]["name"], "masters": self.masters, "answeredBy": self.masters[0]["name"]}
+
+    async def change(self, change):
+        self.asked.append(("remove master", change.name))
+        self.masters = [each for each in self.masters if each["name"] != change.name]
+        return Members()
+
+    async def hand_over(self, to):
+        self.asked.append("hand over")
+
+    @asynccontextmanager
+    async def open_stream(self, node, method, params):
+        if self.refusal:
+            raise self.refusal
+        self.asked.append((params["action"], node, *self.cordoned()))
+        if params["action"] == "reboot":
+            await self.set_status(node, boot_id="second")
+            for write in reboot.decide(self.api.store.view(), Key("Node", "", node), None).writes:
+                self.api.store.put(write.obj)
+        elif params["action"] == "stop-worker":
+            await self.set_status(node, ready="False")
+        elif params["action"] == "start-master":
+            self.masters.append(master(node))
+        yield FakeWorker({})
+
+    async def set_status(self, node, **how):
+        await self.api.made("PATCH", f"{NODES}/{node}/status", status(**how), content_type=MERGE)
+
+    def cordoned(self):
+        return [each.metadata.name for each in self.nodes() if each.spec.unschedulable]
+
+    def nodes(self):
+        return self.api.store.view().list(Node)
+
+
+@asynccontextmanager
+async def cluster(folder, *masters):
+    async with both(folder) as two:
+        api = two.ours
+        hosts = Hosts(api, list(masters) or [master("m1", "leader")])
+        object.__setattr__(api.deps, "masters", hosts)
+        object.__setattr__(api.deps, "sessions", hosts)
+        for name in ("w1", "w2"):
+            metadata = {"name": name, "labels": {"rack": "1"}}
+            await api.made("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+            await hosts.set_status(name)
+        await api.made("POST", PODS, owned("web", "ReplicaSet"))
+        hosts.cli = lambda line: two.cli(*line.split())
+        yield hosts
+
+
+async def test_nodes_are_rebooted_one_after_the_other_and_a_leader_hands_over_first(tmp_path):
+    async with cluster(tmp_path, master("m1"), master("w2", "leader"), master("m3")) as hosts:
+        result = await hosts.cli("drain -l rack=1 --reboot")
+        assert result.exit_code == 0, result.output
+        assert hosts.asked == [("reboot", "w1", "w1"), "hand over", ("reboot", "w2", "w2")]
+        assert "default/web -> w2\n" in result.stderr
+        assert result.stdout.endswith("node/w2 rebooted and uncordoned\n")
+        assert not hosts.cordoned()
+        assert not any(each.metadata.annotations for each in hosts.nodes())
+
+
+async def test_a_dry_run_says_where_pods_would_go_and_changes_nothing(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        revision = hosts.api.store.revision
+        assert "default/web -> w2\n" in (await hosts.cli("drain w1 --reboot --dry-run")).stderr
+        assert "default/web -> nowhere: 0/2 nodes are available" in (await hosts.cli("drain w1 w2 --dry-run")).stderr
+        assert (hosts.api.store.revision, hosts.asked) == (revision, [])
+
+
+async def test_a_reboot_that_would_cost_the_quorum_does_not_begin(tmp_path):
+    async with cluster(tmp_path, master("m1", "leader"), master("w1"), master("m3", connected=False)) as hosts:
+        result = await hosts.cli("drain w1 --reboot")
+        assert (result.exit_code, hosts.cordoned()) == (4, [])
+        assert "first bring back m3" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("refusal", "words"), [(Conflict("systemd does not run"), "systemd does not run"), (NotFound("no"), "upgrade it")]
+)
+async def test_a_host_that_cannot_reboot_stays_drained_and_is_not_uncordoned_later(tmp_path, refusal, words):
+    async with cluster(tmp_path) as hosts:
+        hosts.refusal = refusal
+        result = await hosts.cli("drain w1 --reboot")
+        assert (result.exit_code, hosts.cordoned()) == (1, ["w1"])
+        assert words in result.stderr
+        assert REBOOTS_FROM not in hosts.nodes()[0].metadata.annotations
+
+
+async def test_a_host_is_promoted_and_demoted_and_keeps_its_pods(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}
+        await hosts.api.made("POST", "/api/v1/namespaces", namespace)
+        for _ in range(2):
+            assert (await hosts.cli("node promote w1")).stdout == "master w1 votes\n"
+        assert (await hosts.cli("node demote w1")).stdout == "master w1 removed\n"
+        assert (await hosts.cli("node demote w1")).stdout == "node w1 is no master\n"
+        assert "runs no worker" in (await hosts.cli("node demote m1")).stderr
+        assert hosts.asked == [("start-master", "w1"), ("remove master", "w1"), ("stop-master", "w1")]
+        assert len(hosts.api.store.view().pods_on("w1")) == 1
+
+
+async def test_a_host_with_both_roles_is_drained_and_removed(tmp_path):
+    async with cluster(tmp_path, master("m1", "leader"), master("w1")) as hosts:
+        result = await hosts.cli("node remove w1")
+        assert result.stdout.endswith("pod/web evicted\nmaster w1 removed\nnode w1 removed\n"), result.output
+        assert hosts.asked == [("remove master", "w1"), ("stop-master", "w1", "w1"), ("stop-worker", "w1", "w1")]
+        assert [each.metadata.name for each in hosts.nodes()] == ["w2"]
+        assert "the only master" in (await hosts.cli("node remove m1")).stderr
+        assert (await hosts.cli("node remove w1")).exit_code == 3
+
+
+async def bare_pod(hosts):
+    await hosts.api.made("POST", PODS, pod("alone", nodeName="w1"))
+
+
+async def silence(hosts):
+    await hosts.set_status("w1", ready="Unknown")
+
+
+async def claim(hosts):
+    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["w1"]}
+    spec = {
+        "capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "local": {"path": "/srv"},
+        "claimRef": {"namespace": "default", "name": "data"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+    }
+    path = "/api/v1/persistentvolumes"
+    await hosts.api.made("POST", path, {"metadata": {"name": "v"}, "spec": spec})
+    await hosts.api.made("PATCH", f"{path}/v/status", {"status": {"phase": "Bound"}}, content_type=MERGE)
+
+
+@pytest.mark.parametrize(
+    ("cause", "words"), [(bare_pod, "default/alone"), (silence, "not Ready"), (claim, "default/data")]
+)
+async def test_a_node_is_not_removed_with_what_would_be_lost_unless_by_force(tmp_path, cause, words):
+    async with cluster(tmp_path) as hosts:
+        await cause(hosts)
+        revision = hosts.api.store.revision
+        result = await hosts.cli("node remove w1")
+        assert words in result.stderr and "--force" in result.stderr
+        assert (hosts.api.store.revision, hosts.asked) == (revision, [])
+        assert (await hosts.cli("node remove w1 --force")).stdout.endswith("node w1 removed\n")
+
+
+async def test_only_administrators_reach_a_host(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        rbac = "/apis/rbac.authorization.k8s.io/v1"
+        rules = [{"nonResourceURLs": ["*"], "verbs": ["*"]}]
+        await hosts.api.made("POST", f"{rbac}/clusterroles", {"metadata": {"name": "paths"}, "rules": rules})
+        binding = {"roleRef": {"kind": "ClusterRole", "name": "paths"}, "subjects": [{"kind": "User", "name": "jo"}]}
+        await hosts.api.made("POST", f"{rbac}/clusterrolebindings", {"metadata": {"name": "paths"}, **binding})
+        answer = await hosts.api.call("POST", "/orchestr8/v1/nodes/w1/reboot", {}, who=ClientCertificate("jo", ()))
+        assert (answer.status, hosts.asked) == (403, [])
+        assert "administrators may" in answer.value["message"]
+
+
+@pytest.mark.parametrize(
+    ("boot_id", "ready", "is_cordoned", "is_done"),
+    [
+        ("first", "True", True, False),
+        ("second", "False", True, False),
+        ("second", "True", True, True),
+        ("first", "True", False, True),
+    ],
+)
+async def test_the_cluster_uncordons_only_a_node_that_has_booted_and_is_ready(
+    tmp_path, boot_id, ready, is_cordoned, is_done
+):
+    async with cluster(tmp_path) as hosts:
+        change = {"metadata": {"annotations": {REBOOTS_FROM: "first"}}, "spec": {"unschedulable": is_cordoned}}
+        await hosts.api.made("PATCH", f"{NODES}/w1", change, content_type=MERGE)
+        await hosts.set_status("w1", boot_id=boot_id, ready=ready)
+        writes = reboot.decide(hosts.api.store.view(), Key("Node", "", "w1"), None).writes
+        assert [(each.obj.spec.unschedulable, each.obj.metadata.annotations) for each in writes] == [
+            (None, {})
+        ] * is_done
+
+
+@pytest.mark.parametrize(
+    ("others", "missing"),
+    [("", []), ("+", []), ("++", []), ("+-", ["m1"]), ("+++-", []), ("++--", ["m2", "m3"])],
+)
+def test_a_reboot_waits_only_for_masters_that_the_quorum_needs(others, missing):
+    masters = [master("own"), *(master(f"m{i}", connected=each == "+") for i, each in enumerate(others))]
+    assert missing_for_quorum(masters[0], masters) == missing
+
+
+def test_a_master_is_known_on_a_host_by_its_address_too():
+    masters = [{"name": "m1", "address": "[fd00::1]:7443"}]
+    node = {"metadata": {"name": "w1"}, "status": {"addresses": [{"address": "fd00::1"}]}}
+    assert master_on(node, masters) is masters[0]
+    assert master_on({"metadata": {"name": "w1"}}, masters) is None
