@@ -22,6 +22,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from orchestr8.release import tree
+
 _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
@@ -31,7 +33,7 @@ _PROXY_FOLDERS = ("config", "data", "run/caddy", "tmp", "etc")
 PROXY_PROGRAM = "/usr/bin/caddy"
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
 _PYTHON_SECONDS = 30
-_TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname")
+_TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname", "readlink")
 _PATH = "/usr/local/bin:/usr/bin:/bin"
 # Every name is imported before the files are counted: what Python loads late must be there, too.
 _SERVER = """\
@@ -152,6 +154,9 @@ def example_image(reference: str) -> bytes:
     tools = [Path(path) for name in _TOOLS if (path := shutil.which(name, path=_PATH))]
     files = [python, Path("/bin/sh"), *tools, *(Path(module) for module in modules)]
     linked = [file for file in files if file.suffix != ".py"]
+    if release := tree.running_tree():  # its Python is a script that starts the interpreter with the tree's libraries
+        linked = [file for file in linked if not file.is_relative_to(release)]
+        files += [release / tree.LOADER, release / tree.INTERPRETER, *sorted(release.glob(f"{tree.LIBRARIES}/*.so*"))]
     files += [library for file in linked for library in linked_libraries(file)]
     configuration = {
         "Cmd": [str(python), "-S", "/server.py"],

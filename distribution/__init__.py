@@ -1,0 +1,1 @@
+"""Build what is released (`make dist`): the one file, a .deb, a wheel, checksums, signature and list of contents."""

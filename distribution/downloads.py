@@ -1,0 +1,110 @@
+"""Fetch what a release bundles: Debian's packages, the locked Python packages, and kubectl. Nothing is installed.
+
+Debian's packages are checked by apt against the archive's signature, everything else against a hash in the source.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+import urllib.request
+from collections.abc import Sequence
+from pathlib import Path
+
+from packaging.markers import Marker
+
+from distribution.workshop import SOURCE, BuildError, Cache, run, sha256
+
+DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+KUBECTL_VERSION = "1.34.3"
+
+_KUBECTL_URL = f"https://conda.anaconda.org/conda-forge/linux-64/kubernetes-client-{KUBECTL_VERSION}-h6950dcc_0.conda"
+_KUBECTL_SHA256 = "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e"
+_SOURCES = """\
+deb [signed-by={keys}] http://deb.debian.org/debian {release} main
+deb [signed-by={keys}] http://deb.debian.org/debian-security {release}-security main
+"""
+_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
+_GLIBC_MINOR = 36  # Debian 12's
+_DOWNLOAD_SECONDS = 180
+_STARTED = str(time.time()).encode()
+
+
+def debian_packages(cache: Cache, release: str, architecture: str, names: Sequence[str]) -> list[Path]:
+    """Return the .deb files of a Debian release, whichever release and architecture this host has."""
+
+    def fetch(folder: Path) -> None:
+        state = cache.downloads / f"apt-{release}-{architecture}"
+        (state / "lists/partial").mkdir(parents=True, exist_ok=True)
+        (state / "sources.list").write_text(_SOURCES.format(keys=_KEYS, release=release))
+        settings = {
+            "Dir::Etc::SourceList": state / "sources.list",
+            "Dir::Etc::SourceParts": "-",
+            "Dir::Etc::Preferences": "-",
+            "Dir::Etc::PreferencesParts": "-",
+            "Dir::State::Lists": state / "lists",
+            "Dir::State::Status": "/dev/null",
+            "Dir::Cache": state,
+            "APT::Architecture": DEBIAN_ARCHITECTURES[architecture],
+            "APT::Architectures": DEBIAN_ARCHITECTURES[architecture],
+            "APT::Default-Release": "",
+            "APT::Update::Error-Mode": "any",
+            "Acquire::Languages": "none",
+        }
+        # The host's hooks are for its own lists. Its other settings, such as a proxy, stay.
+        (state / "apt.conf").write_text("#clear APT::Update;\n#clear Acquire::IndexTargets::deb::DEP-11;\n")
+        apt = ["apt-get", "-qq", f"-c={state}/apt.conf", *(f"-o{name}={value}" for name, value in settings.items())]
+        run(*apt, "update")
+        run(*apt, "download", *names, folder=folder)
+
+    inputs = [" ".join(names).encode(), _STARTED if cache.refresh else b""]
+    return sorted(cache.download(f"debian-{release}-{architecture}", inputs, fetch).glob("*.deb"))
+
+
+def python_packages(cache: Cache, architecture: str) -> list[Path]:
+    """Return the wheels (or, without one, the source archives) of constraints.txt, with requirements.lock's hashes."""
+    wanted = _requirements(architecture)
+
+    def fetch(folder: Path) -> None:
+        (folder / "requirements.txt").write_text(wanted)
+        glibcs = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, _GLIBC_MINOR + 1))]
+        target = [*(f"--platform={each}_{architecture}" for each in glibcs), "--python-version=3.11", "--abi=cp311"]
+        pip = [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "--require-hashes"]
+        run(*pip, *target, "-r", "requirements.txt", folder=folder)
+        (folder / "requirements.txt").unlink()
+
+    return sorted(cache.download(f"python-{architecture}", [wanted.encode()], fetch).iterdir())
+
+
+def kubectl_package(cache: Cache, architecture: str) -> Path:
+    """Return the package with kubectl: conda-forge's for x86-64, else the somewhat older one of Debian 13."""
+    if architecture != "x86_64":
+        return debian_packages(cache, "trixie", architecture, ["kubectl"])[0]
+    name = _KUBECTL_URL.rpartition("/")[2]
+
+    def fetch(folder: Path) -> None:
+        try:
+            with urllib.request.urlopen(_KUBECTL_URL, timeout=_DOWNLOAD_SECONDS) as answer:
+                content = answer.read()
+        except OSError as error:
+            raise BuildError(f"{_KUBECTL_URL}: {error}; the first build needs the network") from error
+        if sha256(content) != _KUBECTL_SHA256:
+            raise BuildError(f"{_KUBECTL_URL} does not have the SHA-256 {_KUBECTL_SHA256}")
+        (folder / name).write_bytes(content)
+
+    return cache.download("kubectl", [_KUBECTL_SHA256.encode()], fetch) / name
+
+
+def _requirements(architecture: str) -> str:
+    lock = (SOURCE / "requirements.lock").read_text().replace("\\\n", " ")
+    hashes = {line.split()[0]: re.findall(r"--hash=\S+", line) for line in lock.splitlines() if line.strip()}
+    target = {"python_version": "3.11", "python_full_version": "3.11.2", "platform_machine": architecture}
+    lines = []
+    for line in (SOURCE / "constraints.txt").read_text().splitlines():
+        pin, _, marker = (each.strip() for each in line.partition(";"))
+        if pin not in hashes:
+            raise BuildError(f"{pin} of constraints.txt is not in requirements.lock: run `make lock`")
+        if not marker or Marker(marker).evaluate(target):
+            lines.append(" ".join([pin, *hashes[pin]]) + "\n")
+    return "".join(lines)

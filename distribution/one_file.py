@@ -1,0 +1,157 @@
+"""Put the one file together, from three parts: what is bundled, orchestr8's code, and what names this release.
+
+The first two are compiled and compressed once and kept, so that only the first build is slow.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from distribution import bundled, downloads
+from distribution.bundled import Bundle, Component
+from distribution.workshop import SOURCE, Cache, run
+from orchestr8.release import file, tree
+from orchestr8.release.archive import Archive, Entry, join_parts, pack_part
+from orchestr8.release.keys import SigningKey
+from orchestr8.release.manifest import own_architecture
+
+UPGRADES_FROM = "0.1.0"  # the oldest version whose state and wire this one understands
+
+_VERSION_FILE = "orchestr8/version.py"
+_PYTHON = "bin/python3"  # what sys.executable names
+# Its compiled files are never compared with their sources, which saves a look at each at every start.
+_COMPILE = ("-m", "compileall", "-q", "-f", "--invalidation-mode=unchecked-hash")
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """Hold all of a release that does not depend on its version and key."""
+
+    architecture: str
+    archives: list[Archive]
+    components: list[Component]
+
+
+def build_wheel(folder: Path) -> Path:
+    """Build the wheel into a folder that holds no other. Its name has the version."""
+    run(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={folder}", folder=SOURCE)
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
+def version_of(wheel: Path) -> tuple[str, str]:
+    """Return version and commit."""
+    stamped: dict[str, str] = {}
+    exec(bundled.wheel_files(wheel)[_VERSION_FILE], stamped)
+    return stamped["VERSION"], stamped["COMMIT"]
+
+
+def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
+    debian = _debian_packages(cache, architecture)
+    python = downloads.python_packages(cache, architecture)
+    kubectl = downloads.kubectl_package(cache, architecture)
+    code = {
+        f"{tree.PACKAGES}/{name}": Entry(content)
+        for name, content in sorted(bundled.wheel_files(wheel).items())
+        if name.startswith("orchestr8/") and name != _VERSION_FILE
+    }
+    code[f"{bundled.LICENSES}/orchestr8/LICENSE"] = Entry((SOURCE / "LICENSE").read_bytes())
+
+    def pack_bundled(folder: Path) -> None:
+        bundles = [bundled.interpreter(debian), *map(bundled.python_package, python), bundled.kubectl(kubectl)]
+        files = {name: entry for bundle in bundles for name, entry in bundle.files.items()}
+        _keep(folder, Bundle(_compiled(cache, files), [each for bundle in bundles for each in bundle.components]))
+
+    def pack_code(folder: Path) -> None:
+        _keep(folder, Bundle(_compiled(cache, code), []))
+
+    debian_contents = [each.read_bytes() for each in debian]
+    fetched = [*debian_contents, *(each.read_bytes() for each in (*python, kubectl))]
+    others, components = _kept(cache.result(f"bundled-{architecture}", fetched, pack_bundled))
+    own_inputs = [*debian_contents, *(name.encode() + b"\0" + entry.content for name, entry in code.items())]
+    own, _ = _kept(cache.result("code", own_inputs, pack_code))
+    return Parts(architecture, [others, own], components)
+
+
+def naming_files(version: str, commit: str, key: SigningKey) -> dict[str, Entry]:
+    """Return the commands, the version, and the key by which this release knows the next."""
+    stamp = f'"""Name this build."""\n\nVERSION = "{version}"\nCOMMIT = "{commit}"\n'
+    return {
+        **_commands(),
+        f"{tree.PACKAGES}/{_VERSION_FILE}": Entry(stamp.encode()),
+        f"{tree.TRUSTED_KEYS}/signing-key.pem": Entry(key.public_pem()),
+    }
+
+
+def write(
+    path: Path,
+    parts: Parts,
+    naming: Mapping[str, Entry],
+    key: SigningKey,
+    *,
+    version: str,
+    commit: str,
+    upgrades_from: str = UPGRADES_FROM,
+) -> None:
+    packed = join_parts([*parts.archives, pack_part(naming)])
+    file.write(
+        path, packed, key, version=version, commit=commit, architecture=parts.architecture, upgrades_from=upgrades_from
+    )
+
+
+def _commands() -> dict[str, Entry]:
+    """Return the scripts in bin/. The caller's PYTHON variables, site packages and folder mean nothing to orchestr8."""
+    return {
+        tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -m orchestr8"),
+        _PYTHON: _launcher(_PYTHON, tree.INTERPRETER, "-S -B"),
+        tree.KUBECTL: _launcher(tree.KUBECTL, bundled.KUBECTL, ""),
+    }
+
+
+def _launcher(called: str, program: str, options: str) -> Entry:
+    text = Path(__file__).with_name("launcher.sh").read_text()
+    values = {"LOADER": tree.LOADER, "LIBRARIES": tree.LIBRARIES, "CALLED": called, "PROGRAM": program}
+    for name, value in {**values, "OPTIONS": options}.items():
+        text = text.replace(f"@{name}@", value)
+    return Entry(text.encode(), executable=True)
+
+
+def _debian_packages(cache: Cache, architecture: str) -> list[Path]:
+    return downloads.debian_packages(cache, "bookworm", architecture, list(bundled.DEBIAN_PACKAGES))
+
+
+def _compiled(cache: Cache, files: Mapping[str, Entry]) -> dict[str, Entry]:
+    """Return the files with their bytecode. It suits every architecture, so the Python for this host's makes it."""
+    with tempfile.TemporaryDirectory() as name:
+        compiler, sources = Path(name, "compiler"), Path(name, "sources")
+        _write_all(compiler, {**bundled.interpreter(_debian_packages(cache, own_architecture())).files, **_commands()})
+        _write_all(sources, {each: entry for each, entry in files.items() if each.endswith(".py")})
+        clean = ["env", "-i", "PYTHONHASHSEED=0"]
+        run(*clean, compiler / _PYTHON, *_COMPILE, tree.PACKAGES, folder=sources)
+        return {
+            **files,
+            **{str(each.relative_to(sources)): Entry(each.read_bytes()) for each in sources.rglob("*.pyc")},
+        }
+
+
+def _write_all(folder: Path, files: Mapping[str, Entry]) -> None:
+    for name, entry in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(entry.content)
+        (folder / name).chmod(0o755 if entry.executable else 0o644)
+
+
+def _keep(folder: Path, bundle: Bundle) -> None:
+    part = pack_part(bundle.files)
+    (folder / "part.gz").write_bytes(part.content)
+    (folder / "part.json").write_text(json.dumps([part.tree_bytes, bundle.components]))
+
+
+def _kept(folder: Path) -> tuple[Archive, list[Component]]:
+    tree_bytes, components = json.loads((folder / "part.json").read_text())
+    return Archive((folder / "part.gz").read_bytes(), tree_bytes), [Component(*each) for each in components]

@@ -1,0 +1,86 @@
+"""The one file as `make dist` builds it, once for a run of the tests, and variants of it that take a second each."""
+
+from __future__ import annotations
+
+import atexit
+import shlex
+import shutil
+import tempfile
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+
+from distribution import one_file, signing
+from distribution.workshop import SOURCE, Cache
+from orchestr8.release import tree
+from orchestr8.release.keys import SigningKey
+from orchestr8.release.manifest import own_architecture, version_order
+
+_FOLDER = SOURCE / ".tmp" / "dist"
+CACHE = Cache(_FOLDER / "downloads", _FOLDER / "results")
+KEY_FILE = _FOLDER / "key-of-tests.pem"
+FAILURE = "this version cannot start on this host"
+
+# A daemon is started as `orchestr8 master` or `orchestr8 worker`, with options at most.
+_FAIL = """case "$1 $2" in "master " | "worker " | "master -"* | "worker -"*)
+  case $(uname -n) in {hosts}) echo "{failure}" >&2; exit 1 ;; esac
+esac
+"""
+
+
+@cache
+def built() -> Path:
+    """Return the file of this source tree, named orchestr8."""
+    return variant(version())
+
+
+def version() -> str:
+    return _built()[1]
+
+
+def later(steps: int = 1) -> str:
+    """Return a version that sorts so many steps above the built one; below it for a negative number."""
+    *series, last = version_order(version())
+    return ".".join(map(str, [*series, last + steps])) + "+test"
+
+
+def key() -> SigningKey:
+    return signing.read_or_make(KEY_FILE)
+
+
+def variant(
+    version: str | None = None,
+    *,
+    other_key: bool = False,
+    upgrades_from: str | None = None,
+    failing_hosts: Sequence[str] = (),
+) -> Path:
+    """Return the same code as another release, by default of the version ``later()``.
+
+    On ``failing_hosts`` (names, or "*" for all) its daemons end with 1 instead of starting; its other verbs work.
+    """
+    parts, _, commit = _built()
+    version = version or later()
+    signer = SigningKey.generate() if other_key else key()
+    naming = one_file.naming_files(version, commit, signer)
+    if failing_hosts:
+        hosts = "|".join(each if each == "*" else shlex.quote(each) for each in failing_hosts)
+        first, _, rest = naming[tree.COMMAND].content.partition(b"\n")
+        failing = b"\n".join([first, _FAIL.format(hosts=hosts, failure=FAILURE).encode(), rest])
+        naming[tree.COMMAND] = naming[tree.COMMAND]._replace(content=failing)
+    path = _new_folder() / "orchestr8"
+    oldest = upgrades_from or one_file.UPGRADES_FROM
+    one_file.write(path, parts, naming, signer, version=version, commit=commit, upgrades_from=oldest)
+    return path
+
+
+@cache
+def _built() -> tuple[one_file.Parts, str, str]:
+    wheel = one_file.build_wheel(_new_folder())
+    return one_file.build_parts(CACHE, wheel, own_architecture()), *one_file.version_of(wheel)
+
+
+def _new_folder() -> Path:
+    folder = Path(tempfile.mkdtemp(prefix="orchestr8-dist-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return folder
