@@ -22,7 +22,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 ROOT = Path(__file__).resolve().parent
 STAMP = "orchestr8/version.py"
 SERIES = "0.1"
-_BUILT_FROM = ("orchestr8", "systemd", "hatch_build.py", "pyproject.toml")
+_BUILT_FROM = ("orchestr8", "systemd", "distribution", "hatch_build.py", "pyproject.toml", "requirements.lock")
 
 
 def version(root: Path = ROOT) -> str:

@@ -105,7 +105,7 @@ def write(
 
 
 def _commands() -> dict[str, Entry]:
-    """Return the scripts in bin/. The caller's PYTHON variables, site packages and folder mean nothing to orchestr8."""
+    """Return the scripts that start programs. The caller's PYTHON variables and folder mean nothing to orchestr8."""
     return {
         tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -m orchestr8"),
         _PYTHON: _launcher(_PYTHON, tree.INTERPRETER, "-S -B"),

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[1]
-TOP_FOLDERS = ("orchestr8", "tests", "docs", "systemd", ".ci")
+TOP_FOLDERS = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
 
 _FILE = re.compile(r"(?<![\w/.:*{}<>$=-])(?:[\w.-]+/)*[\w-]+\.(?:py|md)\b(?![/\w(-])")
 _FOLDER = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")
