@@ -29,6 +29,7 @@ from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error, Unavailab
 from orchestr8.logs import get_logger
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
+from orchestr8.problems import Problem
 from orchestr8.store.snapshot import StateDump
 
 
@@ -57,38 +58,38 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return max(0.0, (now - (self.newest_at or self.since)).total_seconds())
 
 
-def warnings(report: BackupStatus, now: dt.datetime) -> list[str]:
+def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
+    """Return what is wrong with this master's backups. Pure."""
+    master = f"master {report.master}"
+
+    def problem(reason: str, cause: str, remedy: str = "orchestr8 backup create") -> Problem:
+        return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy)
+
     if not report.enabled:
-        return [f"{report.master} makes no backups: set backup.enabled = true in its master.toml"]
-    messages = []
+        return [problem("BackupsOff", f"{master} makes no backups", "set backup.enabled = true in its master.toml")]
+    problems = []
     age_seconds = report.age_seconds(now)
     if report.problem:
-        messages.append(f"{report.master} cannot make a backup: {report.problem}")
+        problems.append(problem("BackupFails", f"{master} cannot make a backup: {report.problem}"))
     if age_seconds > OLD_AFTER.total_seconds():
-        messages.append(
-            f"{report.master}: the newest backup is {age_seconds / 3600:.0f} h old: orchestr8 backup create"
-        )
+        problems.append(problem("BackupOld", f"the newest backup is {age_seconds / 3600:.0f} h old"))
     if report.verified is not None and report.verified.problem:
-        messages.append(f"{report.master}: {report.verified.problem}; make another: orchestr8 backup create")
-    messages += [
-        f"{report.master}: copies of backups are missing: {copies.problem}"
-        for copies in report.copies
-        if copies.problem
-    ]
-    return messages
+        problems.append(problem("BackupDamaged", report.verified.problem))
+    remedy = "mend the target, or backup.targets in its master.toml"
+    failing = (copies.problem for copies in report.copies if copies.problem)
+    return problems + [problem("BackupNotCopied", f"copies of backups are missing: {why}", remedy) for why in failing]
 
 
-def add_to_status(status: dict[str, Any], report: BackupStatus, now: dt.datetime) -> dict[str, Any]:
-    """Add this master's backups to what `orchestr8 status` answers."""
+def backup_summary(report: BackupStatus, now: dt.datetime) -> dict[str, Any]:
+    """Return this master's backups as `orchestr8 status` shows them."""
     newest = report.newest
-    backup = {
+    return {
         "folder": report.folder,
         "count": report.count,
         "newest": newest.name if newest is not None else "",
         "ageSeconds": round(report.age_seconds(now)),
         "copies": [{"target": each.target, "problem": each.problem} for each in report.copies],
     }
-    return {**status, "backup": backup, "warnings": [*status["warnings"], *warnings(report, now)]}
 
 
 def metrics(report: BackupStatus, now: dt.datetime) -> str:

@@ -6,20 +6,27 @@ and what a busy moment may cause, is never a failure of a host that does not run
 
 from __future__ import annotations
 
+import datetime as dt
 import math
 import re
 import shlex
 from collections.abc import Iterator, Sequence
 
-from orchestr8.doctor.model import TOOLS, CgroupFacts, CheckedHost, CheckResult, DiskFacts, MasterFacts, WorkerFacts
+from orchestr8.doctor.model import (
+    PACKAGES,
+    TOOLS,
+    CgroupFacts,
+    CheckedHost,
+    CheckResult,
+    DiskFacts,
+    MasterFacts,
+    WorkerFacts,
+)
 from orchestr8.limits import MIB
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity
 
 OLDEST_PODMAN = (4, 3)  # of Debian 12, the oldest that the tests run with
-INSTALL = (
-    "apt install --no-install-recommends podman crun conmon netavark catatonit nftables iproute2 iptables conntrack"
-    " wireguard-tools"
-)
+INSTALL = f"apt install --no-install-recommends {' '.join(PACKAGES['worker'])}"
 SET_CLOCK = "timedatectl set-ntp true  # without a time service: apt install systemd-timesyncd"
 SLOW_SYNC_SECONDS = 0.1
 
@@ -94,6 +101,30 @@ def _time_zone(host: CheckedHost) -> CheckResult:
     cause = "its hardware clock keeps local time, so it may boot an hour wrong when daylight saving time changes"
     problem = _problem("host", host.name, "LocalHardwareClock", cause, "timedatectl set-local-rtc 0")
     return _result("time zone", host.time_zone, problem)
+
+
+def daemon_check(role: str, name: str, is_running: bool) -> CheckResult:
+    """Judge a ``master`` or ``node`` that was set up on this host."""
+    program = "master" if role == "master" else "worker"
+    if is_running:
+        return _result(program, "runs")
+    remedy = f"systemctl start orchestr8-{program}  # if it ends again: journalctl -u orchestr8-{program} -n 30"
+    return _result(
+        program, "stopped", _problem(role, name, "NotRunning", f"its {program} does not run", remedy, FAILURE)
+    )
+
+
+def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.datetime, now: dt.datetime) -> CheckResult:
+    """Judge this host's clock by its certificate: a host whose clock is far off is cut off, and nobody can ask it."""
+    if now < begins:
+        cause = f"its clock shows {now:%Y-%m-%d %H:%M} UTC, before its certificate was made, so it trusts no other host"
+        return _result("certificate", "not yet valid", _problem(role, name, "ClockSkew", cause, SET_CLOCK, FAILURE))
+    if now > ends:
+        cause = f"its certificate ended on {ends:%Y-%m-%d}, by its clock, which shows {now:%Y-%m-%d}"
+        unit = "orchestr8-master" if role == "master" else "orchestr8-worker"
+        remedy = f"systemctl restart {unit}  # renews it; if the clock is wrong: timedatectl set-ntp true"
+        return _result("certificate", "ended", _problem(role, name, "CertificateEnded", cause, remedy, FAILURE))
+    return _result("certificate", f"until {ends:%Y-%m-%d}")
 
 
 def _room(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
@@ -213,13 +244,13 @@ def podman_problem(name: str, version: tuple[int, ...] | None) -> Problem | None
     return None
 
 
-def podman_silent(name: str, why: str, *, of_systemd: bool) -> Problem:
+def podman_silent(name: str, why: str = "", *, of_systemd: bool) -> Problem:
     remedy = (
         "systemctl restart podman.socket podman.service"
         if of_systemd
         else "podman info  # says what keeps it from starting; the worker tries again by itself"
     )
-    cause = f"Podman's service does not answer, so no pod starts or ends ({why})"
+    cause = f"node {name} is not ready for pods: Podman's service does not answer" + (f" ({why})" if why else "")
     return _problem("node", name, "RuntimeNotReady", cause, remedy, FAILURE)
 
 

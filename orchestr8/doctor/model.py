@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import Final, Literal
 
 import msgspec
 
 from orchestr8.problems import Problem
 
+# role -> the packages of Debian that it needs
+PACKAGES = {
+    "master": ("ca-certificates", "iproute2"),
+    "worker": (
+        *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
+        *("wireguard-tools", "ca-certificates"),
+    ),
+}
 # program -> Debian's package
 TOOLS = {
     "nft": "nftables",
@@ -28,6 +37,23 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 def problems_of(checks: Iterable[CheckResult]) -> list[Problem]:
     return [problem for check in checks for problem in check.problems]
+
+
+PortState = Literal["open", "refused", "dropped"]
+OPEN: Final = "open"
+REFUSED: Final = "refused"
+DROPPED: Final = "dropped"
+API = "its API"  # the purpose of the one port that the status watches, too
+
+
+class PortOfHost(msgspec.Struct, frozen=True, kw_only=True):
+    """Names a TCP port of a ``master`` or ``node`` that others must reach. ``purpose``: what is served there."""
+
+    role: str
+    host: str
+    address: str
+    port: int
+    purpose: str
 
 
 class DiskFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,3 +124,36 @@ class CheckedHost(msgspec.Struct, frozen=True, kw_only=True):
     rtc_is_local: bool
     master: MasterFacts | None
     worker: WorkerFacts | None
+
+
+class ProbedPort(msgspec.Struct, frozen=True):
+    address: str
+    port: int
+    state: PortState
+
+
+class ProbedPath(msgspec.Struct, frozen=True):
+    """Holds the largest packet that made the way of pods' packets to a node and back; 0: none did."""
+
+    node: str
+    packet_bytes: int
+    passing_bytes: int
+
+    @property
+    def is_narrow(self) -> bool:
+        return 0 < self.passing_bytes < self.packet_bytes
+
+
+class OverlaySurvey(msgspec.Struct, frozen=True):
+    """Holds a node's paths to all others, and the UDP ports at which its tunnels end."""
+
+    paths: tuple[ProbedPath, ...] = ()
+    udp_ports: tuple[int, ...] = ()
+
+
+class Examination(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what one role has found on its host and towards the others. ``overlay``: None if it could not be probed."""
+
+    checks: tuple[CheckResult, ...] = ()
+    ports: tuple[ProbedPort, ...] = ()
+    overlay: OverlaySurvey | None = None

@@ -8,7 +8,6 @@ that is only a master has no right to read its rules.
 
 from __future__ import annotations
 
-import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -16,7 +15,11 @@ import msgspec
 import trio
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.backup.manager import BackupManager, backup_problems, backup_summary
 from orchestr8.clock import Clock
+from orchestr8.doctor.model import DROPPED
+from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
+from orchestr8.doctor.ports import api_port, knock
 from orchestr8.master import status
 from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.masters import MasterMembership
@@ -24,11 +27,11 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.scheduler import explain
+from orchestr8.problems import Problem
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 CLOCK_METHOD = "master.clock"
-APART_SECONDS = 5.0
 _REMEMBERED_SECONDS = 30.0
 _ANSWER_SECONDS = 0.5  # status answers without the others rather than late
 _KNOCK_SECONDS = 0.4  # status does not wait for longer
@@ -56,85 +59,53 @@ class ClockChecks:
     def service(self) -> RpcService:
         return RpcService({CLOCK_METHOD: self._show}, roles=(MASTERS,))
 
-    async def warnings(self) -> list[str]:
-        """Return a warning when clocks differ, among the masters that answer; older versions do not know the call."""
+    async def problems(self) -> list[Problem]:
+        """Return a problem when clocks differ, among the masters that answer; older versions do not know the call."""
         asked = self._clock.now()
         shown = [msgspec.convert(answer, ClockAnswer) for answer in await self._ask_masters(CLOCK_METHOD)]
         now = self._clock.now()
         ahead = {each.master: ahead_seconds(each.at, asked.timestamp(), now.timestamp()) for each in shown}
-        return skew_warnings({self._me: 0.0, **ahead}, now)
+        skew = clock_skew({self._me: 0.0, **ahead})
+        return [skew] if skew is not None else []
 
     async def _show(self, _peer: RpcPeer, _params: Any) -> Any:
         return msgspec.to_builtins(ClockAnswer(self._me, self._clock.now().timestamp()))
 
 
-def ahead_seconds(theirs: float, asked: float, answered: float) -> float:
-    """Return the least by which another clock is ahead. Pure.
-
-    ``theirs`` was read some time between ``asked`` and ``answered`` by this clock.
-    """
-    return max(theirs - answered, min(theirs - asked, 0.0))
-
-
-def skew_warnings(ahead: Mapping[str, float], now: dt.datetime) -> list[str]:
-    """Return a warning when clocks differ by more than ``APART_SECONDS``. Pure.
-
-    ``ahead``: by how many seconds each master's clock is ahead of the one that shows ``now``.
-    """
-    difference = max(ahead.values()) - min(ahead.values())
-    if difference <= APART_SECONDS:
-        return []
-    clocks = ", ".join(
-        f"{name} {now + dt.timedelta(seconds=seconds):%Y-%m-%d %H:%M:%S}" for name, seconds in sorted(ahead.items())
-    )
-    return [
-        f"the masters' clocks are {difference:.0f} s apart ({clocks}, UTC): on the host that is wrong,"
-        " timedatectl set-ntp true"
-    ]
-
-
 class ApiPortChecks:
     """Probes the API ports of the other masters, and remembers the result for a while."""
 
-    def __init__(self, port: int, knock: PortProbe) -> None:
+    def __init__(self, me: str, port: int, knock: PortProbe) -> None:
+        self._me = me
         self._port = port
         self._knock = knock
-        self._closed: list[str] = []
+        self._closed: list[Problem] = []
         self._look_at = -float("inf")
 
-    async def warnings(self, connected: Mapping[str, str]) -> list[str]:
-        """Return a warning for each master whose API is dropped.
+    async def problems(self, connected: Mapping[str, str]) -> list[Problem]:
+        """Return a problem for each master whose API is dropped.
 
         ``connected``: the masters that this one is linked with, and their ``host:port``.
         """
         if trio.current_time() >= self._look_at:
-            closed: list[str] = []
+            closed: dict[str, Problem] = {}
 
             async def look(name: str, address: str) -> None:
-                if not await self._knock(address.rpartition(":")[0].strip("[]"), self._port):
-                    closed.append(name)
+                port = api_port(name, address, self._port)
+                if not await self._knock(port.address, port.port):
+                    closed[name] = closed_port(port, DROPPED, [self._me])
 
             async with trio.open_nursery() as nursery:
                 for name, address in connected.items():
                     nursery.start_soon(look, name, address)
-            self._closed, self._look_at = sorted(closed), trio.current_time() + _REMEMBERED_SECONDS
-        return [
-            f"{name} is reached by the other masters, but its API is not: a firewall drops port {self._port}/tcp; on"
-            f" {name}: ufw allow {self._port}/tcp, or iptables -I INPUT -p tcp --dport {self._port} -j ACCEPT"
-            for name in self._closed
-        ]
+            self._closed = [closed[name] for name in sorted(closed)]
+            self._look_at = trio.current_time() + _REMEMBERED_SECONDS
+        return self._closed
 
 
 async def probe_port(host: str, port: int) -> bool:
     """Return whether anything answers; a refused connection is an answer, too."""
-    with trio.move_on_after(_KNOCK_SECONDS):
-        try:
-            stream = await trio.open_tcp_stream(host, port)
-        except OSError:
-            return True
-        await trio.aclose_forcefully(stream)
-        return True
-    return False
+    return await knock(host, port, _KNOCK_SECONDS) != DROPPED
 
 
 class ClusterStatus:
@@ -149,6 +120,7 @@ class ClusterStatus:
         clocks: ClockChecks,
         api_ports: ApiPortChecks | None,
         encryption: StateEncryption | None,
+        backups: BackupManager | None,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -157,30 +129,31 @@ class ClusterStatus:
         self._clocks = clocks
         self._api_ports = api_ports
         self._encryption = encryption
+        self._backups = backups
 
     async def report(self) -> dict[str, Any]:
         """Return the whole status, JSON-able; what comes too late is left out."""
         store = self._store
         progress = await self._masters.progress()
         usage: dict[str, NodeUsage] = {}
-        warnings: list[str] = []
+        measured: list[Problem] = []
         encryption = None
         with trio.move_on_after(_ANSWER_SECONDS):
             usage = await self._nodes.usage()
-            warnings += await self._clocks.warnings()
+            measured += await self._clocks.problems()
             if self._encryption is not None:
                 ask_masters = self._nodes.workers.ask_masters
                 encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
             if self._api_ports is not None:
                 known, connected = store.members().members, store.status().connected
                 addresses = {name: known[name].address for name in connected if name in known}
-                warnings += await self._api_ports.warnings(addresses)
-        result = status.cluster_status(
-            self._masters.status(), store.members(), progress, store.view(), usage, self._clock.now()
-        )
-        result["warnings"] += warnings
-        result["encryption"] = encryption
-        return result
+                measured += await self._api_ports.problems(addresses)
+        now, further = self._clock.now(), {"encryption": encryption}
+        if self._backups is not None:
+            measured += backup_problems(self._backups.status, now)
+            further["backup"] = backup_summary(self._backups.status, now)
+        raft = self._masters.status()
+        return status.cluster_status(raft, store.members(), progress, store.view(), usage, now, measured) | further
 
     def why(self, namespace: str, name: str) -> dict[str, Any]:
         """Explain where a pod is and why it does not run, for `orchestr8 why`. Raises NotFound."""

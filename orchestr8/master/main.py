@@ -12,17 +12,18 @@ import datetime as dt
 import functools
 import random
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Protocol
 
 import trio
 
-from orchestr8.backup.manager import BackupManager, add_to_status
+from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.clock import Clock
 from orchestr8.config import MasterSettings, own_rpc_address
+from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import ConfigError, Unauthenticated, Unavailable
 from orchestr8.master import status, store_health
 from orchestr8.master.acme.client import WebClient, web_request
@@ -41,6 +42,7 @@ from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterS
 from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.master.controllers.registry import ControllerSettings
+from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
@@ -97,6 +99,7 @@ class MasterContext:
     encryption: StateEncryption | None = None  # None: ``disk`` is in the clear
     ping: Ping | None = None  # None: silent nodes' hosts are not probed
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
+    instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
 
 
 class ServeApi(Protocol):
@@ -162,6 +165,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 encryption,
                 is_reachable,
                 probe_port,
+                Instruments.of(settings.master.name, master=settings.master),
             )
             await serve_master(settings, context, authority, lifetime, api=api)
 
@@ -210,6 +214,10 @@ async def serve_master(
         offered.include(PodCertificateService(store, context.clock, context.names).service)
         offered.include(mirror_pod_service(store, context.clock, context.names))
         deps = _api_deps(settings, context, authority, store, masters, nodes, clocks, backups)
+        if context.instruments is not None:
+            doctor = ClusterDoctor(store, nodes.workers, context.clock, context.instruments, settings.master.api_port)
+            offered.include(doctor.service())
+            deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
         async with trio.open_nursery() as nursery:
             if context.audit is not None:
@@ -313,13 +321,10 @@ def _api_deps(
         except Unauthenticated:
             return None
 
-    api_ports = ApiPortChecks(settings.master.api_port, context.knock) if context.knock is not None else None
-    gathered = ClusterStatus(store, masters, nodes, context.clock, clocks, api_ports, context.encryption)
-
-    async def cluster_status() -> Any:
-        report = await gathered.report()
-        return report if backups is None else add_to_status(report, backups.keeper.status, context.clock.now())
-
+    port, knock = settings.master.api_port, context.knock
+    api_ports = ApiPortChecks(store.node_id, port, knock) if knock is not None else None
+    keeper = backups.keeper if backups is not None else None
+    gathered = ClusterStatus(store, masters, nodes, context.clock, clocks, api_ports, context.encryption, keeper)
     return ApiDeps(
         store=store,
         sessions=nodes.workers,
@@ -330,7 +335,7 @@ def _api_deps(
         store_metrics_fn=lambda: store_health.metrics(store.status()),
         masters=masters,
         is_master=lambda name: name in store.members().members,
-        status_fn=cluster_status,
+        status_fn=gathered.report,
         why_fn=gathered.why,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,

@@ -1,7 +1,7 @@
 """Build what `orchestr8 status` shows from what one master knows. Pure, so that it answers without a quorum too.
 
-A warning says what is wrong and the command that corrects it. Traffic between nodes without encryption is stated
-plainly, as a fact; what somebody has to correct is a warning.
+``problems`` is the one list of what somebody has to correct (master/problems/). ``warnings`` and ``alarms`` are the
+same as text; an alarm is about the data itself. Traffic between nodes without encryption is stated plainly, as a fact.
 """
 
 from __future__ import annotations
@@ -9,39 +9,37 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
 
 from orchestr8 import __version__, limits
 from orchestr8.api import quantity
-from orchestr8.api.cluster.network_settings import DIRECT, HOST_FITS_PODS, ROUTES, VXLAN, WIREGUARD, NodeOverlay
+from orchestr8.api.cluster.network_settings import DIRECT, ROUTES, VXLAN, WIREGUARD, NodeOverlay
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings
-from orchestr8.api.network import reservations
-from orchestr8.api.network.reservations import HostReservations
-from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import find_condition
 from orchestr8.master import settings, store_health
 from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
-from orchestr8.master.problems.cluster import cluster_problems, problem_lines
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.problems.masters import Replication, master_problems, state_differs
+from orchestr8.problems import Problem, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority
 from orchestr8.raft.health.stats import RaftStatus
-from orchestr8.raft.membership.members import INVITED, Member, Members
+from orchestr8.raft.membership.members import Member, Members
 from orchestr8.store.view import View
 
-Replication = Mapping[str, FollowerProgress] | None
 _WAYS = {
     WIREGUARD: "WireGuard",
     VXLAN: "VXLAN",
     ROUTES: "routes",
     DIRECT: "routes on one segment, VXLAN across segments",
 }
-_NAMED = 5  # of one sort of warnings
+_LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
 def cluster_status(
@@ -50,47 +48,30 @@ def cluster_status(
     progress: Replication,
     view: View,
     uses: Mapping[str, NodeUsage] | None = None,
-    now: dt.datetime | None = None,
+    now: dt.datetime = _LONG_AGO,
+    measured: Sequence[Problem] = (),
 ) -> dict[str, Any]:
     """Return the whole status, JSON-able.
 
     ``quorum``: this master hears a leader, or leads a majority; without it ``revision`` may be old. ``progress``: what
-    the leader reports of the others, None if it could not be asked. ``now`` None: problems of pods are left out.
+    the leader reports of the others, None if it could not be asked. Without ``now`` nothing has aged.
+    ``measured``: the problems that are in no state, such as those of clocks and backups.
     """
-    pod_problems = cluster_problems(view, now) if now is not None else []
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
     nodes = [_node(node, (uses or {}).get(node.metadata.name)) for node in stored_nodes]
     phases = Counter(pod.status.phase or "Pending" for pod in view.list(Pod))
-    masters = master_list(raft, members, progress)
-    reserved = reservations.host_reservations(
-        cluster_settings, stored_nodes, view.get(EndpointSlice, *reservations.API_SERVICE)
-    )
-    warnings = [
-        *masters["warnings"],
-        *(
-            f"node {node['name']} is not ready: orchestr8 describe node {node['name']}"
-            for node in nodes
-            if not node["ready"]
-        ),
-        *(
-            f"node {node['name']} is under pressure ({', '.join(node['pressure'])}), new pods are kept off:"
-            f" orchestr8 describe node {node['name']}"
-            for node in nodes
-            if node["pressure"]
-        ),
-        *_network_warnings(cluster_settings, stored_nodes),
-        *_external_ip_warnings(view.list(Service), reserved),
-        *(problem_lines(pod_problems, now) if now is not None else ()),
-    ]
+    alarms = [state_differs(raft.audit)] if raft.audit is not None and raft.audit.differs else []
+    of_masters = master_problems(raft, members, progress, has_quorum(raft))
+    problems = worst_first([*of_masters, *measured, *state_problems(view, now)])
     return {
-        **masters,
+        **master_list(raft, members, progress),
         "nodes": nodes,
         "network": _network_json(cluster_settings, stored_nodes),
         "pods": dict(sorted(phases.items())),
         "store": store_health.status_json(raft),
-        "alarms": store_health.alarms(raft),
-        "problems": msgspec.to_builtins(pod_problems),
-        "warnings": warnings,
+        "alarms": problem_lines(alarms),
+        "problems": msgspec.to_builtins([*alarms, *problems]),
+        "warnings": problem_lines(problems, now),
     }
 
 
@@ -110,7 +91,7 @@ def master_list(raft: RaftStatus, members: Members, progress: Replication) -> di
         "masters": [
             _master(name, member, raft, (progress or {}).get(name)) for name, member in sorted(members.members.items())
         ],
-        "warnings": _warnings(raft, members, progress, quorum),
+        "warnings": problem_lines(master_problems(raft, members, progress, quorum)),
     }
 
 
@@ -195,59 +176,6 @@ def _node(node: Node, use: NodeUsage | None) -> dict[str, Any]:
     }
 
 
-def _warnings(raft: RaftStatus, members: Members, progress: Replication, quorum: bool) -> list[str]:
-    warnings = []
-    if not quorum:
-        warnings.append(
-            "no quorum: what is shown may be old and nothing can be changed; start the missing masters"
-            " (systemctl start orchestr8-master); if they are lost for good, on the one that is left:"
-            " systemctl stop orchestr8-master && orchestr8 master recover"
-        )
-    warnings += [
-        f"{raft.node_id} and {peer} do not work together: {why}" for peer, why in sorted(raft.refusal_reasons.items())
-    ]
-    warnings += store_health.warnings(raft)
-    if quorum:
-        warnings += [_absent(name, members) for name in members.voters if _is_away(name, raft, progress)]
-        warnings += [text for name in members.learners if (text := _waiting(name, members, raft, progress))]
-    voters = len(members.voters)
-    if voters % 2 == 0:
-        warnings.append(
-            f"{voters} masters vote, which is no safer than {voters - 1}: add one (orchestr8 master add NAME ADDRESS),"
-            f" or let one only follow (orchestr8 master demote {members.voters[-1]})"
-        )
-    return warnings
-
-
-def _is_away(name: str, raft: RaftStatus, progress: Replication) -> bool:
-    """Return whether the master is away as the leader sees it, else this master, which may have lost sight of it."""
-    if progress is not None and name in progress:
-        return not progress[name].connected
-    return name != raft.node_id and name not in raft.connected
-
-
-def _absent(name: str, members: Members) -> str:
-    return (
-        f"master {name} ({members.members[name].address}) is not there: start it (systemctl start orchestr8-master),"
-        f" or if it is lost for good: orchestr8 master remove {name}, then orchestr8 master add NAME ADDRESS"
-    )
-
-
-def _waiting(name: str, members: Members, raft: RaftStatus, progress: Replication) -> str:
-    """Return why a learner does not become a voter, or "" when it shall not, or soon will."""
-    if members.members[name].id == INVITED:
-        return (
-            f"master {name} was added and has not come yet: a line for its host prints orchestr8 token create --role"
-            f" master; to forget it: orchestr8 master remove {name}"
-        )
-    if _is_away(name, raft, progress):
-        return f"learner {name} is not there: start it, or: orchestr8 master remove {name}"
-    lag = progress[name].lag_entries if progress is not None and name in progress else 0
-    if members.members[name].held or lag <= limits.MEMBER_LAG_ENTRIES:
-        return ""
-    return f"learner {name} is {lag} entries behind; it will vote when it has caught up: orchestr8 master list"
-
-
 def _network_json(settings: ClusterSettings, nodes: Sequence[Node]) -> dict[str, Any]:
     """Return the network's state, JSON-able.
 
@@ -270,34 +198,6 @@ def _network_json(settings: ClusterSettings, nodes: Sequence[Node]) -> dict[str,
         "keyGeneration": generation,
         "keysSettled": sum(_uses_only(each, generation) for each in overlays),
     }
-
-
-def _network_warnings(settings: ClusterSettings, nodes: Sequence[Node]) -> Iterator[str]:
-    encrypted = bool(settings.status.network.encrypted)
-    for node in nodes:
-        name = node.metadata.name
-        for kind, status in (("NetworkUnavailable", "True"), ("PathMTUVerified", "False"), (HOST_FITS_PODS, "False")):
-            current = find_condition(node, kind)
-            if current is not None and current.status == status:
-                yield from (f"node {name}: {line}" for line in (current.message or "").splitlines())
-        current = find_condition(node, "TrafficEncrypted")
-        if encrypted and current is not None and current.status != "True":
-            yield f"node {name}: {current.message}"
-
-
-def _external_ip_warnings(services: Iterable[Service], kept: HostReservations) -> Iterator[str]:
-    """Yield a warning for Services that an earlier version accepted as they are, with addresses that nodes leave
-    out."""
-    refused = [
-        (f"{service.metadata.namespace}/{service.metadata.name}", why)
-        for service in services
-        for address in service.spec.external_ips
-        if (why := kept.refuses_address(address) or kept.refuses_external(address))
-    ]
-    for name, why in refused[:_NAMED]:
-        yield f"Service {name} is not reached at one of its externalIPs: {why}"
-    if len(refused) > _NAMED:
-        yield f"{len(refused) - _NAMED} more externalIPs of Services are not served for the same reasons"
 
 
 def _uses_only(overlay: NodeOverlay, generation: int) -> bool:

@@ -1,7 +1,6 @@
 """Describe the health of the replicated store for status, metrics and events.
 
-An alarm is a warning about the data itself: `orchestr8 status` turns red. The leader records events about masters whose
-states differ, or that were started with an old copy of their disk.
+The leader records events about masters whose states differ, or that were started with an old copy of their disk.
 """
 
 from __future__ import annotations
@@ -17,16 +16,12 @@ from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.batches import transaction
 from orchestr8.master.events import EventReport, EventSubject, event_write
+from orchestr8.master.problems.masters import OLD_COPY_OF_DISK, STATE_DIFFERS, old_copy, state_differs
 from orchestr8.names import NameGenerator
-from orchestr8.raft.health.audit import REMEDY
 from orchestr8.raft.health.stats import BOUNDS_SECONDS, AuditStatus, RaftStatus, StaleDisk, StoreStats
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
-STATE_DIFFERS = "StateDiffers"
-OLD_COPY_OF_DISK = "OldCopyOfDisk"
-SLOW_SYNC_SECONDS = 0.1
-FULL_WARNING_SHARE = 0.9
 _log = structlog.get_logger("orchestr8.master")
 
 
@@ -62,65 +57,9 @@ def _stats_json(stats: StoreStats) -> dict[str, Any]:
     }
 
 
-def warnings(raft: RaftStatus) -> list[str]:
-    """Return the warnings about the master that answers."""
-    messages, stats = [], raft.stats
-    if raft.disk_error:
-        messages.append(
-            f"{raft.node_id} cannot write its journal: {raft.disk_error}; free space on its state directory"
-        )
-    messages += map(stale_disk_message, raft.stale_disks)
-    if stats is None:
-        return messages
-    for name in stats.masters_low_on_space:
-        free = f" ({stats.disk_free_bytes // limits.MIB} MiB)" if name == raft.node_id else ""
-        messages.append(
-            f"{name}: No space left on the disk of its state directory{free}: it leads no more than it must; free space"
-            " there (default /var/lib/orchestr8/master)"
-        )
-    p99 = stats.sync_p99_seconds
-    if p99 is not None and p99 > SLOW_SYNC_SECONDS:
-        messages.append(
-            f"the disk of {raft.node_id} is slow: one fsync in a hundred takes {p99:.2f} s or more and writes wait:"
-            " look who else writes to it (iostat -x), or give the state directory a faster one"
-        )
-    full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
-    if full > FULL_WARNING_SHARE:
-        size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
-        messages.append(
-            f"the store is {full:.0%} full ({size}): at 100 % nothing can be created; delete what is not needed"
-        )
-    return messages
-
-
-def stale_disk_message(copy: StaleDisk) -> str:
-    """Describe a master that was started with an old copy of its disk."""
-    state = "it does not vote until it has caught up" if copy.is_behind else "it has caught up"
-    return (
-        f"{copy.name} was started with an old copy of its disk: its log ended at entry {copy.last_index}, and it had"
-        f" acknowledged {copy.acknowledged_index}; {state}. Never put back a snapshot of a master's"
-        " host: remove the master and add it anew"
-    )
-
-
-def alarms(raft: RaftStatus) -> list[str]:
-    return [mismatch_message(raft.audit)] if raft.audit is not None and raft.audit.differs else []
-
-
-def mismatch_message(audit: AuditStatus) -> str:
-    if audit.differing:
-        names = ", ".join(audit.differing)
-        return f"the state of {names} differs from the majority's at index {audit.index}; it stops: {REMEDY}"
-    names = ", ".join(audit.undecided)
-    return (
-        f"the states of {names} differ at index {audit.index} and no majority agrees; writes are refused: bring the"
-        " missing masters back, or restore a backup (orchestr8 backup restore)"
-    )
-
-
 def mismatch_events(audit: AuditStatus) -> tuple[EventReport, ...]:
     """Return one event for each master whose state differs."""
-    message = mismatch_message(audit)
+    message = state_differs(audit).text()
     return tuple(
         EventReport(_master(name), "Warning", STATE_DIFFERS, message) for name in (*audit.differing, *audit.undecided)
     )
@@ -128,9 +67,7 @@ def mismatch_events(audit: AuditStatus) -> tuple[EventReport, ...]:
 
 def stale_disk_events(copies: Iterable[StaleDisk]) -> tuple[EventReport, ...]:
     """Return one event for each master that was started with an old copy of its disk."""
-    return tuple(
-        EventReport(_master(each.name), "Warning", OLD_COPY_OF_DISK, stale_disk_message(each)) for each in copies
-    )
+    return tuple(EventReport(_master(each.name), "Warning", OLD_COPY_OF_DISK, old_copy(each).text()) for each in copies)
 
 
 def _master(name: str) -> EventSubject:

@@ -17,6 +17,7 @@ import trio
 from orchestr8 import __version__
 from orchestr8.clock import Clock
 from orchestr8.config import WorkerSettings
+from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import ConfigError
 from orchestr8.pki import files, join, tls_contexts
 from orchestr8.rpc.connection import connect
@@ -83,6 +84,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 chance,
                 state_dir=folder,
                 run_dir=run_dir,
+                instruments=Instruments.of(worker.name, worker=worker),
                 host_services=(host_control_service(worker),),
             )
             shutdown = await nursery.start(agent)

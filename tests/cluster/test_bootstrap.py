@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestr8.master.store_health import SLOW_SYNC_SECONDS
+from orchestr8.doctor.host_checks import SLOW_SYNC_SECONDS
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, deployment, pod, service

@@ -142,6 +142,6 @@ def test_status_says_whose_api_a_firewall_closes(cluster: Cluster) -> None:
         until(
             "m1 tells",
             lambda: " ".join(cluster.api.at(m1.ip).get("/orchestr8/v1/status")["warnings"]),
-            holds=lambda warnings: "m2 is reached by the other masters, but its API is not" in warnings,
+            holds=lambda warnings: "master m2 is not reached at port 6443/tcp (its API) from m1" in warnings,
             seconds=60,
         )

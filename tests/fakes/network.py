@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import trio
 from trio.testing import memory_stream_one_way_pair
 
+from orchestr8.doctor.model import OverlaySurvey, ProbedPath
 from orchestr8.worker.network.base import (
     DIRECT,
     ExternalTraffic,
@@ -14,7 +15,6 @@ from orchestr8.worker.network.base import (
     NodeRoute,
     OverlayReport,
     OverlaySpec,
-    PathProblem,
     PodPortRefused,
     ProxyPort,
 )
@@ -41,7 +41,7 @@ class FakeNetwork:
         self.routes: tuple[NodeRoute, ...] = ()
         self.overlay = DIRECT
         self.problem = "the kernel has no WireGuard (modprobe wireguard)"
-        self.paths: tuple[PathProblem, ...] = ()
+        self.paths: tuple[ProbedPath, ...] = ()
         self.ports: tuple[ProxyPort, ...] = ()
         self.outside = ExternalTraffic()
         self.policies = PodPolicies()
@@ -97,9 +97,9 @@ class FakeNetwork:
         clear = () if spec.mode == "wireguard" else tuple(route.node for route in routes)
         return OverlayReport(problem=self.problem, mode=spec.mode, mtu=1500, unencrypted=clear, refused=lacking)
 
-    async def probe_paths(self) -> tuple[PathProblem, ...]:
+    async def survey_overlay(self) -> OverlaySurvey:
         await trio.lowlevel.checkpoint()
-        return self.paths
+        return OverlaySurvey(self.paths)
 
     async def sync_services(self, ports: tuple[ProxyPort, ...]) -> None:
         await trio.lowlevel.checkpoint()

@@ -111,6 +111,7 @@ class ApiDeps:
     - ``authority`` signs tokens.
     - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
     - ``status_fn`` and ``why_fn(namespace, pod)`` return values for JSON; ``why_fn`` raises NotFound.
+    - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
     - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns the reason why this master may not serve, or "".
@@ -137,6 +138,7 @@ class ApiDeps:
     staleness_fn: Callable[[], Staleness] = field(default=lambda: Staleness("", 0.0))
     store_metrics_fn: Callable[[], str] = field(default=str)
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
+    doctor_fn: Callable[[], Awaitable[Any]] | None = None
     backups: BackupEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None

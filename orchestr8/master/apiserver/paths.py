@@ -22,6 +22,7 @@ from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
+from orchestr8.problems import Problem, problem_metrics
 
 _PATHS = (
     "/.well-known/openid-configuration",
@@ -72,6 +73,8 @@ class PathHandler:
             return await hosts.control(self._deps, request, parts[3:], identity)
         if parts == ["orchestr8", "v1", "forecast"] and request.method == "POST":
             return await hosts.forecast_moves(self._deps, request)
+        if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
+            return _json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
         if attributes.verb != "get":
             raise NotFound(NO_SUCH_RESOURCE)
         match parts:
@@ -86,7 +89,7 @@ class PathHandler:
             case ["openid", "v1", "jwks"]:
                 return self._tokens.keys()
             case ["metrics"]:
-                return self._prometheus_text()
+                return await self._prometheus_text()
             case ["orchestr8", "v1", "status"]:
                 return _json_response(await self._deps.status_fn())
             case ["orchestr8", "v1", "why", namespace, pod]:
@@ -100,11 +103,12 @@ class PathHandler:
             raise NotFound(NO_SUCH_RESOURCE)
         return discovery
 
-    def _prometheus_text(self) -> Response:
+    async def _prometheus_text(self) -> Response:
+        problems = msgspec.convert((await self._deps.status_fn()).get("problems", ()), list[Problem])
         text = self.metrics.text(self._deps.store.revision, self._watches.count) + self._deps.store_metrics_fn()
         if self._deps.backups is not None:
             text += self._deps.backups.metrics()
-        return Response(body=text.encode(), content_type=TEXT)
+        return Response(body=(text + problem_metrics(problems)).encode(), content_type=TEXT)
 
 
 def _json_response(value: Any) -> Response:

@@ -36,6 +36,7 @@ _WORKER_STREAMS = (
     "image.blob.put",
     "image.blob.get",
     "host.ping",
+    "host.check",
     "host.control",
     "kubelet.get",
 )
@@ -116,6 +117,15 @@ class WorkerSessions:
         if link is None:
             raise Unavailable(f"node {node} is not connected to any master: see orchestr8 get nodes, then try again")
         async with link.stream("master.worker_stream", {"node": node, "method": method, "params": params}) as stream:
+            yield stream
+
+    @asynccontextmanager
+    async def open_master_stream(self, name: str, method: str, params: dict[str, Any]) -> AsyncIterator[MessageStream]:
+        """Open a stream to another master for the length of the block. Raises Unavailable without a link to it."""
+        link = self._links.get(name)
+        if link is None:
+            raise Unavailable(f"master {self._me} has no link to master {name}")
+        async with link.stream(method, params) as stream:
             yield stream
 
     async def ask_masters(self, method: str) -> list[Any]:

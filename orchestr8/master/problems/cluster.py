@@ -20,7 +20,6 @@ from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-PROBLEMS_SHOWN = 20  # then the rest is only counted
 _PATIENCE_SECONDS = 10  # what passes sooner belongs to every start
 _PROBE_SECONDS = 30
 _STEPS = 4  # from a pod to its ReplicaSet to its Deployment, and what a custom kind may add
@@ -48,14 +47,6 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
             groups[(_owner(view, pod), problem.reason)].append(problem)
     merged = [_merged(owner, group) for (owner, _), group in groups.items()]
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
-
-
-def problem_lines(listed: Sequence[Problem], now: dt.datetime) -> list[str]:
-    """Return the problems as text, at most ``PROBLEMS_SHOWN``."""
-    texts = [problem.text(now) for problem in listed[:PROBLEMS_SHOWN]]
-    if len(listed) > PROBLEMS_SHOWN:
-        texts.append(f"{len(listed) - PROBLEMS_SHOWN} more problems like these: orchestr8 get pods -A")
-    return texts
 
 
 def _merged(owner: str, group: Sequence[Problem]) -> Problem:

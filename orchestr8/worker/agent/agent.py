@@ -26,6 +26,7 @@ import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.clock import Clock
+from orchestr8.doctor.exchange import Instruments
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import Network
@@ -46,6 +47,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_a
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.capacity import allocatable
+from orchestr8.worker.agent.node.examination import examination_service
 from orchestr8.worker.agent.node.fitness import HostFitness, peer_service
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
@@ -90,6 +92,7 @@ async def run_on(
     random: Random,
     on_heartbeat: Callable[[Heartbeat | None], None] = lambda beat: None,
     host_services: Sequence[RpcService] = (),
+    instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on any host, as ``main.run_agent`` does on the real one. ``task_status`` gets what stops the pods
@@ -228,6 +231,8 @@ async def run_on(
         service.include(VolumeTransferService(host.volumes, assignments).service)
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, loader.received))
+        if instruments is not None:
+            service.include(examination_service(context, instruments, pod_network, link.addresses))
         for each in (kubelet_paths.service, *host_services):
             service.include(each)
         session = Session(
@@ -313,6 +318,7 @@ async def run_agent(
     state_dir: Path,
     run_dir: Path,
     host_services: Sequence[RpcService] = (),
+    instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on this host until it is cancelled; pods stay.
@@ -335,5 +341,6 @@ async def run_agent(
             random=random,
             on_heartbeat=thread.sent,
             host_services=host_services,
+            instruments=instruments,
             task_status=task_status,
         )

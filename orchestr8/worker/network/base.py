@@ -12,6 +12,7 @@ from typing import Literal, Protocol
 import msgspec
 import trio
 
+from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 from orchestr8.worker.network.policy.resolve import PodPolicies
@@ -178,14 +179,6 @@ class OverlayReport(msgspec.Struct, frozen=True, kw_only=True):
     pending: bool = False
 
 
-class PathProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """Packets of ``packet_bytes`` do not make the way to ``node`` and back, but packets of ``passing_bytes`` do."""
-
-    node: str
-    packet_bytes: int
-    passing_bytes: int
-
-
 class PodNetwork(Protocol):
     async def own_ips(self, node_ip: str, towards: str, both_families: bool) -> tuple[str, ...]:
         """Return this host's addresses, IPv4 first: ``node_ip`` and, with ``both_families``, the IPv6 address of the
@@ -237,7 +230,7 @@ class PodNetwork(Protocol):
         """
         ...
 
-    async def probe_paths(self) -> tuple[PathProblem, ...]:
+    async def survey_overlay(self) -> OverlaySurvey:
         """Send packets of the pods' size to the nodes of ``sync_routes`` and wait for replies of the same size."""
         ...
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import (
     DIRECT,
@@ -15,7 +16,6 @@ from orchestr8.worker.network.base import (
     NodeRoute,
     OverlayReport,
     OverlaySpec,
-    PathProblem,
     ProxyPort,
 )
 from orchestr8.worker.network.commands import CommandRunner
@@ -89,8 +89,8 @@ class KernelNetwork:
         await self._load()
         return report
 
-    async def probe_paths(self) -> tuple[PathProblem, ...]:
-        return await self._overlay.probe_paths()
+    async def survey_overlay(self) -> OverlaySurvey:
+        return await self._overlay.survey()
 
     async def sync_services(self, ports: tuple[ProxyPort, ...]) -> None:
         if not self._local_addresses:

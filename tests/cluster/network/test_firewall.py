@@ -82,7 +82,7 @@ def test_a_firewall_of_nft_is_told_with_the_commands_that_let_pods_through(nodes
         message = tend(nodes)
         assert len(message) == 2 and nodes.a.ask(nodes.b.ip) == ["no answer"]
         for each in message:
-            commands = each.partition("to let them pass: ")[2].partition(" (and")[0]
+            commands = each.partition(". Next: ")[2]
             host.run(["sh", "-ec", commands])
         assert tend(nodes) == []
         assert nodes.a.ask(nodes.b.ip) == ["b 10.70.1.5"]

@@ -10,7 +10,7 @@ from __future__ import annotations
 import datetime as dt
 import functools
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
@@ -21,6 +21,7 @@ import trio.testing
 
 from orchestr8.clock import Clock
 from orchestr8.config import MasterSection, MasterSettings
+from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.main import MasterContext, serve_master
@@ -101,7 +102,15 @@ class SimMaster:
             master=MasterSection(name=self.name, listen=self.name, data_dir="/nowhere"), members=world.members
         )
         ping = functools.partial(world.answers, self.name)
-        ground = MasterContext(host, self.disk, self.clock, NameGenerator(world.random), world.random, ping=ping)
+        ground = MasterContext(
+            host,
+            self.disk,
+            self.clock,
+            NameGenerator(world.random),
+            world.random,
+            ping=ping,
+            instruments=world.instruments(self.name),
+        )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
             self.deps = deps
@@ -187,6 +196,7 @@ class SimWorker:
                 rpc_network=network,
                 clock=world.clock,
                 random=world.random,
+                instruments=world.instruments(self.name),
             )
 
     async def kill(self) -> None:
@@ -210,6 +220,7 @@ class SimWorker:
 class World:
     def __init__(self, seed: int, nursery: trio.Nursery, masters: int, workers: int) -> None:
         self.seed = seed
+        self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
         self.random = Random(seed)
         self.nursery = nursery
         self.clock = Clock(EPOCH_SECONDS)
@@ -265,10 +276,13 @@ class World:
 
 
 @asynccontextmanager
-async def world_of(seed: int, masters: int = 3, workers: int = 2) -> AsyncIterator[World]:
+async def world_of(
+    seed: int, masters: int = 3, workers: int = 2, instruments: Callable[[str], Instruments | None] | None = None
+) -> AsyncIterator[World]:
     """Run a cluster; every failure out of the block carries the story of the run and how to replay it."""
     async with trio.open_nursery() as nursery:
         world = World(seed, nursery, masters, workers)
+        world.instruments = instruments or world.instruments
         await world.start()
         yield world
         nursery.cancel_scope.cancel()

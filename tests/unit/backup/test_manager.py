@@ -194,7 +194,7 @@ async def test_a_backup_whose_key_is_gone_does_not_count_as_verified(tmp_path: P
         with pytest.raises(BadRequest):
             await mine.verify("latest")
         nursery.cancel_scope.cancel()
-    (warning,) = manager.warnings(mine.status, build.NOW)
+    (warning,) = warnings(mine.status, build.NOW)
     assert "recovery key" in warning
 
 
@@ -221,10 +221,10 @@ async def test_a_disk_that_is_full_is_a_warning_and_leaves_nothing_half_written(
             patch.setattr(create.archive, "write", full)
             with pytest.raises(Unavailable, match="No space left"):
                 await mine.create("by hand")
-        (warning,) = manager.warnings(mine.status, build.NOW)
+        (warning,) = warnings(mine.status, build.NOW)
         assert "m1 cannot make a backup" in warning and "No space left" in warning
         await mine.create("by hand")
-        assert manager.warnings(mine.status, build.NOW) == []
+        assert warnings(mine.status, build.NOW) == []
         nursery.cancel_scope.cancel()
 
 
@@ -241,7 +241,7 @@ async def test_a_backup_never_takes_the_room_that_the_log_may_need(
         free[0] = limits.DISK_RESERVE_BYTES + size - 1
         with pytest.raises(Unavailable, match="no room for a backup"):
             await mine.create("by hand")
-        (warning,) = manager.warnings(mine.status, build.NOW)
+        (warning,) = warnings(mine.status, build.NOW)
         assert "m1 cannot make a backup" in warning
         assert [each.name for each in mine.folder.path.iterdir()] == mine.folder.names(), "a part was left"
         free[0] += 1
@@ -264,7 +264,7 @@ async def test_an_old_one_is_verified_and_damage_is_a_warning(tmp_path: Path) ->
         path.write_bytes(content)
         with pytest.raises(CorruptState):
             await mine.verify("latest")
-        assert any("damaged" in warning for warning in manager.warnings(mine.status, build.NOW))
+        assert any("damaged" in warning for warning in warnings(mine.status, build.NOW))
         with pytest.raises(NotFound):
             await mine.verify("orchestr8-20200101T000000Z-r1.o8b")
         nursery.cancel_scope.cancel()
@@ -280,7 +280,7 @@ async def test_copies_follow_and_a_place_that_is_missing_is_a_warning_only(tmp_p
         (copy,) = nas.rglob("*.o8b")
         assert copy.parent == nas / mine.cluster[:16] / "m1"
         await until(lambda: archive.verify(copy, mine.key_sync.keys).header.reason == "first")
-        (warning,) = manager.warnings(mine.status, build.NOW)
+        (warning,) = warnings(mine.status, build.NOW)
         assert "not-mounted" in warning and "mount it" in warning
         await mine.create("by hand")
         await until(lambda: len(list(nas.rglob("*.o8b"))) == 2)
@@ -292,7 +292,11 @@ async def test_backups_may_be_switched_off_and_then_that_is_said(tmp_path: Path)
         await until(lambda: mine.key_sync.keys)
         await trio.testing.wait_all_tasks_blocked()
     assert mine.folder.names() == []
-    assert "makes no backups" in manager.warnings(mine.status, build.NOW)[0]
+    assert "makes no backups" in warnings(mine.status, build.NOW)[0]
+
+
+def warnings(report: manager.BackupStatus, now: dt.datetime) -> list[str]:
+    return [each.text() for each in manager.backup_problems(report, now)]
 
 
 async def test_status_and_metrics_tell_the_age_and_warn_after_26_hours(tmp_path: Path) -> None:
@@ -304,11 +308,8 @@ async def test_status_and_metrics_tell_the_age_and_warn_after_26_hours(tmp_path:
         nursery.cancel_scope.cancel()
     for hours, warned in ((25, False), (27, True)):
         now = build.NOW + dt.timedelta(hours=hours)
-        status = manager.add_to_status({"warnings": ["another"]}, mine.status, now)
-        assert status["backup"]["ageSeconds"] == hours * 3600
-        assert (
-            any("27 h old" in warning for warning in status["warnings"]) == warned and "another" in status["warnings"]
-        )
+        assert manager.backup_summary(mine.status, now)["ageSeconds"] == hours * 3600
+        assert any("27 h old" in warning for warning in warnings(mine.status, now)) == warned
     assert "\norchestr8_backup_age_seconds 97200\n" in manager.metrics(mine.status, now)
 
 

@@ -65,6 +65,7 @@ LINES = {
     "auth": "auth whoami",
     "why": "why web",
     "status": "status",
+    "doctor": "doctor --all",
     "drain": "drain w1",
     "cordon": "cordon w1",
     "uncordon": "uncordon w1",

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import datetime as dt
 import socket
 
 import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.master.cluster_status import ApiPortChecks, ahead_seconds, probe_port, skew_warnings
+from orchestr8.doctor.pairs import ahead_seconds, clock_skew
+from orchestr8.master.cluster_status import ApiPortChecks, probe_port
 from tests.simulation.cluster.world import world_of
-
-NOON = dt.datetime(2026, 11, 24, 12, 0, tzinfo=dt.UTC)
 
 
 @pytest.mark.parametrize(
@@ -24,10 +22,13 @@ def test_what_the_way_there_and_back_explains_is_no_difference(theirs: float, ah
 
 
 def test_clocks_that_are_more_than_five_seconds_apart_are_shown() -> None:
-    assert skew_warnings({"m1": 0.0}, NOON) == []
-    assert skew_warnings({"m1": 0.0, "m2": 2.0, "m3": -3.0}, NOON) == []
-    (warning,) = skew_warnings({"m1": 0.0, "m3": -3600.0, "m2": 2.0}, NOON)
-    assert "3602 s apart (m1 2026-11-24 12:00:00, m2 2026-11-24 12:00:02, m3 2026-11-24 11:00:00, UTC)" in warning
+    assert clock_skew({"m1": 0.0}) is None
+    assert clock_skew({"m1": 0.0, "m2": 2.0, "m3": -3.0}) is None
+    one = clock_skew({"m1": 0.0, "m3": -3600.0, "m2": 2.0})
+    assert one is not None and one.severity == "failure"
+    assert one.text().startswith("the clocks are 3602 s apart: m3 is 3600 s behind. Next, on m3: timedatectl set-ntp")
+    either = clock_skew({"m1": 0.0, "m2": 6.0})
+    assert either is not None and (either.hosts, either.severity) == (("m1", "m2"), "warning")
 
 
 async def test_status_tells_of_a_clock_that_is_an_hour_wrong_at_every_master(autojump_clock: MockClock) -> None:
@@ -60,13 +61,16 @@ async def test_a_port_that_a_firewall_drops_is_told_with_the_command_and_looked_
         await trio.lowlevel.checkpoint()
         return (host, port) not in {(each, 6443) for each in dropped}
 
-    ports, masters = ApiPortChecks(6443, reach), {"m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}
-    (warning,) = await ports.warnings(masters)
-    assert warning.startswith("m2 is reached") and "ufw allow 6443/tcp" in warning
+    ports, masters = ApiPortChecks("m1", 6443, reach), {"m2": "10.0.0.2:7443", "m3": "10.0.0.3:7443"}
+    (problem,) = await ports.problems(masters)
+    assert (
+        problem.text().startswith("master m2 is not reached at port 6443/tcp")
+        and "ufw allow 6443/tcp" in problem.remedy
+    )
     dropped.clear()
-    assert await ports.warnings(masters) == [warning]
+    assert await ports.problems(masters) == [problem]
     await trio.sleep(60)
-    assert await ports.warnings(masters) == []
+    assert await ports.problems(masters) == []
 
 
 async def test_who_listens_and_who_refuses_are_there_and_silence_is_not() -> None:

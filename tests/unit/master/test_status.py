@@ -101,7 +101,10 @@ def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
     answer = cluster_status(LEADER, MEMBERS, ALL_THERE, view)
     assert [each["ready"] for each in answer["nodes"]] == [True, False]
     assert answer["pods"] == {"Pending": 1}
-    assert answer["warnings"] == ["node w2 is not ready: orchestr8 describe node w2"]
+    assert answer["warnings"] == [
+        "node w2 is not ready: its worker is silent. Next, on w2: orchestr8 doctor  # says whether its worker runs and"
+        " reaches the masters"
+    ]
     assert one_line(LEADER, view) == "leading, term 7, 1/2 nodes ready"
 
 
@@ -116,15 +119,14 @@ def test_a_node_under_pressure_is_named_and_what_nodes_use_is_shown() -> None:
     assert (reporting["cpuMillis"], reporting["cpuMillisAllocatable"], reporting["memoryBytes"]) == (500, 2000, 1024)
     assert silent["cpuMillis"] is None
     assert answer["warnings"] == [
-        "node w1 is under pressure (DiskPressure), new pods are kept off: orchestr8 describe node w1"
+        "node w1 is under pressure (DiskPressure), new pods are kept off. Next: orchestr8 describe node w1"
     ]
 
 
 def test_a_full_disk_is_named_with_its_master() -> None:
     answer = cluster_status(replace(LEADER, disk_error="No space left on device"), MEMBERS, ALL_THERE, holding())
-    assert answer["warnings"] == [
-        "m1 cannot write its journal: No space left on device; free space on its state directory"
-    ]
+    (warning,) = answer["warnings"]
+    assert warning.startswith("master m1 cannot write its journal: No space left on device. Next, on m1: du ")
 
 
 def with_learner(id: str, *, held: bool = False) -> Members:
@@ -166,11 +168,15 @@ def test_each_masters_version_is_shown_as_far_as_it_was_told() -> None:
         (founding_members({"m1": "a:1", "m2": "b:1"}), ALL_THERE, "2 masters vote, which is no safer than 1"),
         (founding_members({f"m{n}": f"{n}:1" for n in range(1, 5)}), {}, "4 masters vote, which is no safer than 3"),
         (with_learner(INVITED), ALL_THERE, "m4 was added and has not come yet"),
-        (with_learner("x"), {**ALL_THERE, "m4": FollowerProgress(9, False, None)}, "learner m4 is not there: start it"),
+        (
+            with_learner("x"),
+            {**ALL_THERE, "m4": FollowerProgress(9, False, None)},
+            "master m4 is a learner and is not there",
+        ),
         (
             with_learner("x"),
             {**ALL_THERE, "m4": FollowerProgress(5_000, True, 0.1)},
-            "learner m4 is 5000 entries behind",
+            "master m4 is 5000 entries behind",
         ),
     ],
 )
@@ -189,7 +195,7 @@ def test_a_learner_that_shall_only_follow_is_no_reason_to_worry() -> None:
 
 def test_a_refused_master_tells_why() -> None:
     lonely = replace(LEADER, role="follower", leader=None, connected=(), refusal_reasons={"m2": "m1 was removed"})
-    assert "m1 and m2 do not work together: m1 was removed" in master_list(lonely, MEMBERS, None)["warnings"]
+    assert "m1 and m2 do not work together: m1 was removed" in master_list(lonely, MEMBERS, None)["warnings"][1]
 
 
 def test_a_master_that_has_heard_nobody_since_it_started_is_as_old_as_its_disk() -> None:
@@ -220,7 +226,7 @@ def test_external_addresses_that_an_earlier_version_took_and_nodes_leave_out_are
     chosen = ClusterSettings(metadata=ObjectMeta(name="cluster"), spec=hardened)
     (warning,) = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(old, chosen))["warnings"]
     assert warning.startswith(
-        "Service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the"
+        "service default/web is not reached at one of its externalIPs: 192.0.2.1 is in none of the"
     )
 
 
@@ -243,4 +249,4 @@ def test_what_a_node_cannot_do_in_an_encrypted_cluster_is_a_warning() -> None:
     line = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(wanted, late))["network"]["line"]
     assert line == "WireGuard; traffic between nodes is NOT YET encrypted everywhere: w2"
     said = {"no WireGuard: install it", "w2: lost", "ufw: mend it", "limits: raise them"}
-    assert {f"node w1: {each}" for each in said} <= set(answer["warnings"])
+    assert {f"node w1: {each}. Next: orchestr8 describe node w1" for each in said} <= set(answer["warnings"])

@@ -10,6 +10,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.events import Event
 from orchestr8.master import store_health
+from orchestr8.master.problems.masters import STATE_DIFFERS, store_problems
 from orchestr8.master.status import cluster_status
 from orchestr8.raft.health.stats import AuditStatus, StaleDisk, StoreStats
 from tests.simulation.cluster.world import world_of
@@ -25,7 +26,7 @@ def test_a_master_that_differs_raises_an_alarm_that_says_what_happens_and_what_t
 
 
 def test_without_a_majority_the_alarm_says_that_writes_are_refused() -> None:
-    (alarm,) = store_health.alarms(replace(LEADER, audit=UNDECIDED))
+    (alarm,) = cluster_status(replace(LEADER, audit=UNDECIDED), MEMBERS, None, holding())["alarms"]
     assert "m1, m2 differ" in alarm and "writes are refused" in alarm and "orchestr8 backup restore" in alarm
 
 
@@ -44,7 +45,7 @@ def test_a_master_with_an_old_copy_of_its_disk_is_named(behind: bool, now: str) 
         for text in cluster_status(replace(LEADER, stale_disks=(stale_disk,)), MEMBERS, None, holding())["warnings"]
         if "old copy" in text
     )
-    assert warning.startswith("m3 was started") and "entry 8" in warning and "29" in warning and now in warning
+    assert warning.startswith("master m3 was started") and "entry 8" in warning and "29" in warning and now in warning
     (said,) = store_health.stale_disk_events([stale_disk])
     assert (said.reason, said.regarding.name, said.message) == ("OldCopyOfDisk", "m3", warning)
 
@@ -86,7 +87,7 @@ def test_status_tells_what_the_store_holds() -> None:
         limits.STORE_BYTES,
     )
     assert (status["store"]["journalBytes"], status["store"]["snapshotSecondsAgo"]) == (70_000, 12.3)
-    assert store_health.warnings(replace(LEADER, stats=HELD)) == []
+    assert list(store_problems(replace(LEADER, stats=HELD))) == []
 
 
 @pytest.mark.parametrize(
@@ -97,14 +98,14 @@ def test_status_tells_what_the_store_holds() -> None:
             "m1: No space left on the disk of its state directory (3 MiB)",
         ),
         ({"masters_low_on_space": ("m2",)}, "m2: No space left on the disk of its state directory:"),
-        ({"sync_p99_seconds": 0.25}, "the disk of m1 is slow: one fsync in a hundred takes 0.25 s"),
+        ({"sync_p99_seconds": 0.25}, "master m1: its disk is slow: one fsync in a hundred takes 0.25 s"),
         ({"objects": 95_000}, "the store is 95% full"),
         ({"store_bytes": limits.STORE_BYTES}, "the store is 100% full"),
     ],
 )
 def test_each_trouble_of_the_store_is_named_with_what_to_do(changes: dict[str, object], said: str) -> None:
-    (warning,) = store_health.warnings(replace(LEADER, stats=replace(HELD, **changes)))  # type: ignore[arg-type]
-    assert said in warning and any(word in warning for word in ("free space", "look who", "delete"))
+    (problem,) = store_problems(replace(LEADER, stats=replace(HELD, **changes)))  # type: ignore[arg-type]
+    assert said in problem.text() and any(word in problem.remedy for word in ("free space", "iostat", "delete"))
 
 
 def test_the_fsync_histogram_adds_up() -> None:
@@ -128,5 +129,5 @@ async def test_the_leader_writes_an_event_about_the_odd_one(autojump_clock: obje
         with trio.fail_after(limits.AUDIT_SECONDS + 60):
             while not leader.view().list(Event):  # noqa: ASYNC110 - time is virtual
                 await trio.sleep(1.0)
-        (event,) = (event for event in leader.view().list(Event) if event.reason == store_health.STATE_DIFFERS)
+        (event,) = (event for event in leader.view().list(Event) if event.reason == STATE_DIFFERS)
         assert event.involved_object.name == odd.node_id and event.type == "Warning"

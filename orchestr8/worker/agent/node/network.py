@@ -16,13 +16,16 @@ import trio
 
 from orchestr8.api.cluster.network_settings import WIREGUARD, NodeOverlay, WireGuardKey
 from orchestr8.api.cluster.settings import ClusterSettings
+from orchestr8.doctor.model import ProbedPath
+from orchestr8.doctor.pairs import large_packets_lost, listed
 from orchestr8.logs import get_logger
+from orchestr8.problems import as_message
 from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.pods.addresses import Addresses
 from orchestr8.worker.network import families
-from orchestr8.worker.network.base import NetworkFailed, OverlayReport, PathProblem, PodNetwork
+from orchestr8.worker.network.base import NetworkFailed, OverlayReport, PodNetwork
 from orchestr8.worker.network.overlay.desired import node_routes, overlay_spec
 
 NETWORK_SECONDS = 0.2  # the least time between two updates of the routes
@@ -33,7 +36,6 @@ PROBE_SOON_SECONDS = 3.0  # after a change, when the other nodes have it, too; a
 _RETRY_SECONDS = 1.0
 UNAVAILABLE, ENCRYPTED, VERIFIED = "NetworkUnavailable", "TrafficEncrypted", "PathMTUVerified"
 _UNANSWERED = "in the clear until WireGuard answers (do firewalls let its UDP ports pass?): packets to {}"
-_NAMED = 5  # at most so many nodes are named in a message
 
 
 class NodeNetwork:
@@ -66,7 +68,7 @@ class NodeNetwork:
         self._pod_cidrs: tuple[str, ...] = ()
         self._service_cidr = settings.service_cidr
         self._report: OverlayReport | None = None
-        self._paths: tuple[PathProblem, ...] | None = None
+        self._paths: tuple[ProbedPath, ...] | None = None
         self._failed = ""
         self._last_report = NodeNetworkReport()
 
@@ -138,10 +140,12 @@ class NodeNetwork:
             if self._report is None or self._report.pending:
                 continue
             try:
-                self._paths = await self._network.probe_paths()
+                survey = await self._network.survey_overlay()
             except NetworkFailed as error:
                 get_logger().warning("paths to other nodes cannot be probed", why=error.message)
                 continue
+            # Where not even small packets pass, the other host may just be off.
+            self._paths = tuple(each for each in survey.paths if each.is_narrow)
             self._publish_report()
 
     def _inputs(self, assignments: Assignments) -> object:
@@ -211,7 +215,7 @@ NO_NETWORK_REPORT = NodeNetworkReport()
 
 
 def network_report(
-    report: OverlayReport | None, failed: str, paths: tuple[PathProblem, ...] | None, settings: ClusterSettings
+    report: OverlayReport | None, failed: str, paths: tuple[ProbedPath, ...] | None, settings: ClusterSettings
 ) -> NodeNetworkReport:
     """Return the report of the node's network.
 
@@ -246,16 +250,21 @@ def _unavailable(report: OverlayReport, failed: str) -> ConditionRow:
             "install what is missing on this node, or give encryption up for the whole cluster: orchestr8 edit"
             " clustersettings cluster, spec.network.encrypt: none"
         )
-        return (UNAVAILABLE, True, "EncryptionImpossible", f"{report.refused}; no pod is started here: {mend}")
+        return (
+            UNAVAILABLE,
+            True,
+            "EncryptionImpossible",
+            as_message(f"{report.refused}; no pod is started here", mend),
+        )
     if failed:
         return (UNAVAILABLE, True, "NetworkNotPrepared", failed)
-    gaps = _listed([f"{node} ({why})" for node, why in sorted(report.unreachable.items())])
+    gaps = listed([f"{node} ({why})" for node, why in sorted(report.unreachable.items())])
     messages = [f"no way to the pods of {gaps}" if gaps else "", f"refused: {report.failed}" if report.failed else ""]
     return (UNAVAILABLE, False, "RoutesSet", "; ".join(filter(None, messages)))
 
 
 def _encrypted(report: OverlayReport, settings: ClusterSettings) -> ConditionRow:
-    clear = _listed(sorted(report.unencrypted))
+    clear = listed(sorted(report.unencrypted))
     if report.mode == WIREGUARD:
         if clear:
             return (
@@ -270,17 +279,8 @@ def _encrypted(report: OverlayReport, settings: ClusterSettings) -> ConditionRow
     return (ENCRYPTED, False, decided.reason or "NotEncrypted", f"packets to other nodes' pods are in the clear: {why}")
 
 
-def _verified(paths: tuple[PathProblem, ...]) -> ConditionRow:
+def _verified(paths: tuple[ProbedPath, ...]) -> ConditionRow:
     if not paths:
         return (VERIFIED, True, "LargePacketsPass", "")
-    lost = _listed(
-        [f"{each.node}: packets of {each.packet_bytes} bytes are lost, {each.passing_bytes} pass" for each in paths]
-    )
-    least = min(each.passing_bytes for each in paths)
-    mend = f"mend the path, or orchestr8 edit clustersettings cluster, spec.network.mtu: {least}"
-    return (VERIFIED, False, "LargePacketsLost", f"{lost}; {mend}")
-
-
-def _listed(items: list[str]) -> str:
-    more = f" and {len(items) - _NAMED} more" if len(items) > _NAMED else ""
-    return ", ".join(items[:_NAMED]) + more
+    problem = large_packets_lost("", paths)
+    return (VERIFIED, False, problem.reason, as_message(problem.cause, problem.remedy))

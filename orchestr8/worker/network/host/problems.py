@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from orchestr8.doctor.host_checks import no_forwarding
+from orchestr8.problems import as_message
 from orchestr8.worker.network.host import iptables
 from orchestr8.worker.network.host.iptables import DROP, Packet
 
@@ -90,16 +92,18 @@ def _closed_doors(facts: HostNetworkFacts) -> Iterator[HostProblem]:
                 protocol=door.protocol, port=door.port,
             )  # fmt: skip
             if iptables.possible_verdicts(rules, packet) == {DROP}:
+                port = f"{door.port}/{door.protocol}"
                 ufw = any(chain.startswith("ufw") for chain in rules.chains)
                 remedy = (
-                    f"ufw allow {door.port}/{door.protocol}"
+                    f"ufw allow {port}"
                     if ufw
                     else f"{command} -I INPUT -p {door.protocol} --dport {door.port} -j ACCEPT"
                 )
                 yield HostProblem(
                     "FirewallClosesPort",
-                    f"the host's firewall drops what other hosts send to port {door.port}/{door.protocol}"
-                    f" ({door.purpose}); to let it in: {remedy}",
+                    as_message(
+                        f"the host's firewall drops what other hosts send to port {port} ({door.purpose})", remedy
+                    ),
                 )
 
 
@@ -114,13 +118,13 @@ def _chains(facts: HostNetworkFacts) -> Iterator[HostProblem]:
             rules += ['oifname "o8*" accept', "ct status dnat accept"] if each.hook == "forward" else []
             insert = f"nft insert rule {each.table} {each.chain}"
             remedy = (
-                "; ".join(f"{insert} '{rule}'" for rule in rules) + " (and the same in the file that it comes from)"
+                "; ".join(f"{insert} '{rule}'" for rule in rules) + "  # and the same in the file that it comes from"
             )
-        yield HostProblem(
-            "FirewallDropsPods",
+        cause = (
             f"the host's firewall drops packets of pods: the chain {each.chain} of the nft table {each.table} does not"
-            f" know them; to let them pass: {remedy}",
+            " know them"
         )
+        yield HostProblem("FirewallDropsPods", as_message(cause, remedy))
 
 
 def _overlaps(facts: HostNetworkFacts) -> Iterator[HostProblem]:
@@ -135,12 +139,12 @@ def _overlaps(facts: HostNetworkFacts) -> Iterator[HostProblem]:
             addresses = (facts.node_ip, *facts.peers, *facts.addresses)
             inside += [f"the address {ip}" for ip in dict.fromkeys(addresses) if ip and _inside(ip, cluster_range)]
             if inside:
-                yield HostProblem(
-                    "AddressesOverlap",
+                cause = (
                     f"{', '.join(inside[:3])} of this host's surroundings is in the range of {kind}, {cluster_range},"
-                    f" and cannot be reached from here: give it another one, or make the cluster with another"
-                    f" network.{key}",
+                    " and cannot be reached from here"
                 )
+                remedy = f"give it another one, or make the cluster with another network.{key}"
+                yield HostProblem("AddressesOverlap", as_message(cause, remedy))
 
 
 def _inside(text: str, cluster_range: Network) -> bool:
@@ -150,15 +154,11 @@ def _inside(text: str, cluster_range: Network) -> bool:
 
 def _kernel(facts: HostNetworkFacts) -> Iterator[HostProblem]:
     if not facts.forwards:
-        yield HostProblem(
-            "NoForwarding",
-            "the host forwards no packets, so pods reach nobody: sysctl -w net.ipv4.ip_forward=1, and remove what sets"
-            " it to 0 from /etc/sysctl.d",
-        )
+        problem = no_forwarding(facts.node_ip)
+        yield HostProblem(problem.reason, as_message(problem.cause, problem.remedy))
     for name, (value, needed) in facts.limits.items():
-        yield HostProblem(
-            "LowLimit", f"{name} is {value}, too low for a node's pods: sysctl -w {name}={needed}, and in /etc/sysctl.d"
-        )
+        remedy = f"sysctl -w {name}={needed}  # and in /etc/sysctl.d"
+        yield HostProblem("LowLimit", as_message(f"{name} is {value}, too low for a node's pods", remedy))
 
 
 def collapse_ranges(texts: Iterable[str]) -> tuple[str, ...]:

@@ -12,8 +12,9 @@ from pathlib import Path
 import trio
 
 from orchestr8.api.cluster.network_settings import WIREGUARD
+from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.worker.network import families
-from orchestr8.worker.network.base import NetworkFailed, NodeRoute, OverlayReport, OverlaySpec, PathProblem
+from orchestr8.worker.network.base import NetworkFailed, NodeRoute, OverlayReport, OverlaySpec
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.host.problems import RequiredPort
 from orchestr8.worker.network.ipam import node_address
@@ -86,12 +87,14 @@ class Overlay:
         ports = (key.key.port for key in self._keys.own if key.link in links)
         return (*required, *(RequiredPort(protocol="udp", port=port, purpose=_PURPOSE) for port in ports))
 
-    async def probe_paths(self) -> tuple[PathProblem, ...]:
+    async def survey(self) -> OverlaySurvey:
+        udp_ports = tuple(each.port for each in self.required_ports())
         if not self._peers or not self._node.pod_cidrs or not self.mtu:
-            return ()
+            return OverlaySurvey(udp_ports=udp_ports)
         ranges = ((peer.node, families.first(4, peer.pod_cidrs)) for peer in self._peers)
         targets = [(node, node_address(cidr), self.mtu) for node, cidr in ranges if cidr]
-        return await probes.probe(targets, node_address(families.first(4, self._node.pod_cidrs)))
+        source = node_address(families.first(4, self._node.pod_cidrs))
+        return OverlaySurvey(await probes.probe(targets, source), udp_ports)
 
     async def remove(self) -> None:
         """Remove links, routes and rules. The keys stay, as they belong to the node, like its certificate."""

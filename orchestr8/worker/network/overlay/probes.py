@@ -15,7 +15,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
-from orchestr8.worker.network.base import NetworkFailed, PathProblem
+from orchestr8.doctor.model import ProbedPath
+from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.services.neighbour_frames import internet_checksum
 
 SMALL_BYTES = 128
@@ -52,10 +53,10 @@ async def largest_passing(packet_bytes: int, passes: Passes) -> int:
     return low
 
 
-async def probe(targets: Sequence[tuple[str, str, int]], source: str) -> tuple[PathProblem, ...]:
+async def probe(targets: Sequence[tuple[str, str, int]], source: str) -> tuple[ProbedPath, ...]:
     """Probe the targets, each given as (node, address, size), with packets from ``source``. Raise NetworkFailed if this
     process may not send them."""
-    problems: list[PathProblem] = []
+    paths: list[ProbedPath] = []
     limiter = trio.CapacityLimiter(AT_ONCE)
     _icmp_socket().close()  # fails here, once, if this process may not send echo requests
 
@@ -69,16 +70,15 @@ async def probe(targets: Sequence[tuple[str, str, int]], source: str) -> tuple[P
                 try:
                     await icmp.bind((source, 0))
                     await icmp.connect((address, 0))
-                except OSError:  # without any route there, the size does not matter
-                    return
-                passing = await largest_passing(packet_bytes, passes)
-        if 0 < passing < packet_bytes:
-            problems.append(PathProblem(node=node, packet_bytes=packet_bytes, passing_bytes=passing))
+                except OSError:  # there is no route
+                    paths.append(ProbedPath(node, packet_bytes, 0))
+                else:
+                    paths.append(ProbedPath(node, packet_bytes, await largest_passing(packet_bytes, passes)))
 
     async with trio.open_nursery() as nursery:
         for target in targets:
             nursery.start_soon(one, *target)
-    return tuple(sorted(problems, key=lambda each: each.node))
+    return tuple(sorted(paths, key=lambda each: each.node))
 
 
 def _icmp_socket() -> trio.socket.SocketType:

@@ -33,16 +33,16 @@ def test_vxlan_carries_both_families_across_segments_and_anyone_between_can_read
 
 
 def test_a_path_that_swallows_large_packets_is_found_with_the_size_that_passes(far: Far) -> None:
-    assert far.a.network.probe_paths() == []
+    assert far.a.network.survey_overlay()["paths"] == [{"node": "w2", "packet_bytes": 1450, "passing_bytes": 1450}]
     far.lab.fault("r", "udp dport 4789 meta length > 1400 counter drop")
-    problems = far.a.network.probe_paths()
+    problems = far.a.network.survey_overlay()["paths"]
     assert far.lab.fault_packets("r") > 0
     (problem,) = problems
     assert (problem["node"], problem["packet_bytes"]) == ("w2", 1450)
     assert 1346 <= problem["passing_bytes"] <= 1350
     smaller = msgspec.structs.replace(VXLAN, mtu=1340)
     far.settle(smaller)
-    assert far.a.network.probe_paths() == []
+    assert far.a.network.survey_overlay()["paths"] == [{"node": "w2", "packet_bytes": 1340, "passing_bytes": 1340}]
 
 
 def test_over_vxlan_the_others_follow_a_node_whose_address_changes(far: Far) -> None:

@@ -22,8 +22,9 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.master.problems import cluster
-from orchestr8.master.problems.cluster import PROBLEMS_SHOWN, cluster_problems, problem_lines
+from orchestr8.master.problems.cluster import cluster_problems
 from orchestr8.master.problems.pods import problem_of
+from orchestr8.problems import PROBLEMS_SHOWN, problem_lines
 from tests.unit.master.nodes.fakes import FakeStore
 from tests.unit.master.scheduler.cluster import NOON, pod
 

@@ -11,8 +11,9 @@ from orchestr8.api.cluster.network_settings import NetworkSettings, NetworkStatu
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeSpec, NodeStatus
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.doctor.model import ProbedPath
 from orchestr8.errors import NotFound
-from orchestr8.worker.network.base import NodeRoute, PathProblem, PeerKey
+from orchestr8.worker.network.base import NodeRoute, PeerKey
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 from tests.unit.worker.agent.world import pod, world
 
@@ -72,7 +73,7 @@ async def test_a_node_tells_its_part_and_what_its_probes_found(autojump_clock: M
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")
         said = w.cluster.node_status.overlay
         assert said is not None and said.wireguard is False and said.mode == "direct"
-        w.network.paths = (PathProblem(node="w2", packet_bytes=1450, passing_bytes=1400),)
+        w.network.paths = (ProbedPath(node="w2", packet_bytes=1450, passing_bytes=1400),)
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "False")
         w.network.paths = ()
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from orchestr8.api.cluster.network_settings import NetworkSettings, NetworkStatus
 from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
+from orchestr8.doctor.model import ProbedPath
 from orchestr8.worker.agent.node.network import network_report
-from orchestr8.worker.network.base import OverlayReport, PathProblem, PeerKey
+from orchestr8.worker.network.base import OverlayReport, PeerKey
 from orchestr8.worker.network.overlay.desired import overlay_spec
 
 KEY = PeerKey(generation=2, public_key="k", port=51820)
 ENCRYPTED = OverlayReport(mode="wireguard", keys=(KEY,), settled_generation=2, mtu=1420)
 
 
-def rows(
-    report: OverlayReport | None, failed: str = "", paths: tuple[PathProblem, ...] | None = None
-) -> dict[str, str]:
+def rows(report: OverlayReport | None, failed: str = "", paths: tuple[ProbedPath, ...] | None = None) -> dict[str, str]:
     conditions = network_report(report, failed, paths, DEFAULTS).conditions
     return {kind: f"{value} {reason} {message}".strip() for kind, value, reason, message in conditions}
 
@@ -57,10 +56,10 @@ def test_a_node_that_must_not_send_in_the_clear_is_unavailable_and_says_what_to_
 
 
 def test_lost_large_packets_are_told_with_node_size_and_remedy() -> None:
-    said = rows(ENCRYPTED, paths=(PathProblem(node="w2", packet_bytes=1420, passing_bytes=1372),))
+    said = rows(ENCRYPTED, paths=(ProbedPath(node="w2", packet_bytes=1420, passing_bytes=1372),))
     assert said["PathMTUVerified"] == (
-        "False LargePacketsLost w2: packets of 1420 bytes are lost, 1372 pass; mend the path, or orchestr8 edit"
-        " clustersettings cluster, spec.network.mtu: 1372"
+        "False LargePacketsLost on the way to w2: packets of 1420 bytes are lost, 1372 pass. Next: orchestr8 patch"
+        """ clustersettings cluster --type merge -p '{"spec":{"network":{"mtu":1372}}}'  # or mend the path"""
     )
 
 

@@ -1,0 +1,160 @@
+"""Check this host or all hosts, and say what mends each problem, for `orchestr8 doctor`."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+
+import click
+import msgspec
+
+from orchestr8.cli import output
+from orchestr8.cli.checks import print_problems
+from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster_opener
+from orchestr8.cli.failures import CHECK_FAILED, FAILED
+from orchestr8.cli.output import format_count
+from orchestr8.cli.this_host import examine_this_host, roles_here
+from orchestr8.doctor.model import CheckResult
+from orchestr8.doctor.pairs import listed
+from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report
+from orchestr8.errors import NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.problems import CLUSTER, FAILURE, Problem, shown
+from orchestr8.raft.membership.members import INVITED
+
+_HOSTS_IN_A_TABLE = 5
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 doctor                  this host, also before it joins or while its cluster is down (as root)
+  orchestr8 doctor --role worker    could this host be a worker?
+  orchestr8 doctor --all            every host, and the ways between them
+  orchestr8 doctor --all --json
+Exit code: 0 all is well, 1 warnings, 11 failures.
+"""
+)
+@click.option("--all", "all_hosts", is_flag=True, help="Check every host of the cluster, and each pair of hosts.")
+@click.option(
+    "--role",
+    "roles",
+    type=click.Choice(("master", "worker")),
+    multiple=True,
+    help="Check this host for this role; default: those that it has, or both.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the checks and problems as JSON.")
+@with_cluster_opener
+def doctor(choose: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...], as_json: bool) -> None:
+    """Check this host or all of them, and say what mends each problem."""
+    if all_hosts and roles:
+        raise click.UsageError("--role is for this host alone: with --all each is checked for the roles that it has")
+    with reporting_errors(), output.ProgressLine() as progress:
+        progress.update("checking")
+        report = _of_all_hosts(choose) if all_hosts else _of_this_host(roles, *_status(choose))
+    if as_json:
+        output.show_json(msgspec.json.decode(msgspec.json.encode(report)))
+    else:
+        _show(report)
+    if report.problems:
+        raise SystemExit(CHECK_FAILED if any(each.severity == FAILURE for each in report.problems) else FAILED)
+
+
+def _of_this_host(roles: Sequence[str], known: Sequence[Problem], masters: Mapping[str, str]) -> DoctorReport:
+    return doctor_report(*examine_this_host(roles, masters), known)
+
+
+def _of_all_hosts(choose: Callable[[], Cluster]) -> DoctorReport:
+    """Return the report of the first master that can make one; if none can, what can be found out from here."""
+    with contextlib.closing(choose()) as cluster:
+        problem = Problem(
+            reason="NotChecked",
+            cause="the other hosts were not checked: the masters run an older version",
+            hurts=CLUSTER,
+            remedy="orchestr8 version  # then upgrade them",
+        )
+        for _ in cluster.access.servers:
+            try:
+                return msgspec.convert(cluster.api.request("POST", "/orchestr8/v1/doctor").json(), DoctorReport)
+            except NotFound:
+                cluster.api.close()
+                cluster.api.next_server()
+            except (Unavailable, OutcomeUnknown) as error:
+                problem = _unreachable(error)
+                break
+    known, masters = ([], {}) if problem.severity == FAILURE else _status(choose)
+    known = [problem, *known]
+    return _of_this_host((), known, masters) if roles_here() else DoctorReport(problems=tuple(known))
+
+
+def _status(choose: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str]]:
+    """Return the problems that `orchestr8 status` lists, and the masters' addresses by name.
+
+    Without a kubeconfig, or without the right, there are none.
+    """
+    try:
+        with contextlib.closing(choose()) as cluster:
+            status = cluster.api.get("/orchestr8/v1/status")
+    except Unavailable as error:
+        return [_unreachable(error)], {}
+    except (Orchestr8Error, click.ClickException, OSError):
+        click.echo("Only this host is checked: `orchestr8 status` has no cluster to tell of here.", err=True)
+        return [], {}
+    masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
+    if "problems" in status:
+        return msgspec.convert(status["problems"], list[Problem]), masters
+    texts = (*status.get("alarms", ()), *status.get("warnings", ()))  # all that older masters tell
+    return [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts], masters
+
+
+def _unreachable(error: Orchestr8Error) -> Problem:
+    cause = f"the cluster does not answer, so no other host was checked: {error.message}"
+    remedy = "orchestr8 doctor  # on each master"
+    return Problem(reason="NoMasterAnswers", cause=cause, hurts=CLUSTER, remedy=remedy, severity=FAILURE)
+
+
+# -- printing --------------------------------------------------------------------------------------------------------
+
+
+def _show(report: DoctorReport) -> None:
+    for first in range(0, len(report.hosts), _HOSTS_IN_A_TABLE):
+        _show_hosts(report.hosts[first : first + _HOSTS_IN_A_TABLE])
+    if report.pairs:
+        by_check: dict[str, list[PairResult]] = defaultdict(list)
+        for each in report.pairs:
+            by_check[each.check].append(each)
+        output.TextTable(["Between hosts", "Passed", "Found"]).show(
+            [check, f"{sum(each.passed for each in results)} of {len(results)}", _found(results)]
+            for check, results in by_check.items()
+        )
+        click.echo()
+    print_problems(shown(report.problems), dt.datetime.now(dt.UTC), err=False)
+    failures = sum(each.severity == FAILURE for each in report.problems)
+    counts = ((failures, "failure"), (len(report.problems) - failures, "warning"))
+    found = " and ".join(format_count(count, noun) for count, noun in counts if count)
+    click.echo(f"Found {found or 'no problem'}.")
+
+
+def _show_hosts(hosts: Sequence[HostResults]) -> None:
+    results = [{check.name: check for check in host.checks} for host in hosts]
+    roles = [
+        ", ".join(f"{role}: not checked" if role in host.not_checked else role for role in host.roles) for host in hosts
+    ]
+    names = dict.fromkeys(name for checks in results for name in checks)
+    rows = [["role", *roles], *([name, *(_cell(checks.get(name)) for checks in results)] for name in names)]
+    output.TextTable(["CHECK", *(host.name for host in hosts)], as_written=True).show(rows)
+    click.echo()
+
+
+def _cell(check: CheckResult | None) -> str:
+    if check is None:
+        return "-"
+    if not check.problems:
+        return check.value
+    return f"{'FAIL' if any(each.severity == FAILURE for each in check.problems) else 'WARN'} {check.value}"
+
+
+def _found(results: Sequence[PairResult]) -> str:
+    failed = [f"{each.source}->{each.target} {each.value}" for each in results if not each.passed]
+    return f"FAIL {listed(failed)}" if failed else listed(sorted({each.value for each in results}))

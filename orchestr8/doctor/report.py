@@ -1,0 +1,147 @@
+"""Put the answers of all hosts together: every check by host and by pair, and the one list of problems. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from orchestr8.doctor import pairs
+from orchestr8.doctor.model import API, DROPPED, OPEN, CheckResult, Examination, PortOfHost, PortState, problems_of
+from orchestr8.problems import Problem, merged
+
+
+class HostAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what a ``master`` or ``node`` has answered.
+
+    ``found``: None if it is silent, or ``is_older``: it, or the master that relays to it, does not know the question.
+    ``ahead_seconds``: its clock against that of who has asked; None if it was not compared.
+    """
+
+    role: str
+    name: str
+    found: Examination | None = None
+    ahead_seconds: float | None = None
+    is_older: bool = False
+
+
+class HostResults(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Holds the checks of one host for all its ``roles``. ``not_checked``: the roles that did not answer."""
+
+    name: str
+    roles: tuple[str, ...]
+    not_checked: tuple[str, ...] = ()
+    checks: tuple[CheckResult, ...] = ()
+
+
+class PairResult(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds one check of the way from one host to another."""
+
+    check: str
+    source: str
+    target: str
+    value: str
+    passed: bool
+
+
+class DoctorReport(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds all that `orchestr8 doctor` shows. ``problems``: those of hosts and pairs, and those of the status."""
+
+    hosts: tuple[HostResults, ...] = ()
+    pairs: tuple[PairResult, ...] = ()
+    problems: tuple[Problem, ...] = ()
+
+
+def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], known: Sequence[Problem]) -> DoctorReport:
+    """Return the report. ``ports``: those of all members. ``known``: the problems that the status lists."""
+    ahead = {each.name: each.ahead_seconds for each in answers if each.ahead_seconds is not None}
+    skew = pairs.clock_skew(ahead) if ahead else None
+    hosts = [_host(name, answers, ahead, skew) for name in dict.fromkeys(each.name for each in answers)]
+    found = [*_ports(answers, ports), *_paths(answers)]
+    measured = [
+        *(problem for host in hosts for problem in problems_of(host.checks)),
+        *(each for each in found if isinstance(each, Problem)),
+        *(_not_checked(each) for each in answers if each.found is None),
+    ]
+    return DoctorReport(
+        hosts=tuple(hosts),
+        pairs=tuple(each for each in found if isinstance(each, PairResult)),
+        problems=tuple(merged(measured, [each for each in known if not _was_measured(each, answers, ports)])),
+    )
+
+
+def _was_measured(problem: Problem, answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> bool:
+    """Return whether the status only remembers what was just probed again: it may have been mended since."""
+    if problem.reason == "LargePacketsLost":
+        return any(f"node {each.name}" == problem.hurts and each.found and each.found.overlay for each in answers)
+    return problem.reason == "PortClosed" and any(
+        f"master {each.host}" == problem.hurts and each.purpose == API for each in ports
+    )
+
+
+def _host(name: str, answers: Sequence[HostAnswer], ahead: dict[str, float], skew: Problem | None) -> HostResults:
+    own = [each for each in answers if each.name == name]
+    checks: dict[str, CheckResult] = {}
+    if name in ahead:
+        problems = (skew,) if skew is not None and name in skew.hosts else ()
+        checks["clock skew"] = CheckResult("clock skew", f"{abs(pairs.clock_errors(ahead)[name]):.2f} s", problems)
+    for check in (check for each in own if each.found is not None for check in each.found.checks):
+        first = checks.get(check.name, check)
+        value = first.value if first.problems else check.value
+        checks[check.name] = CheckResult(check.name, value, tuple(dict.fromkeys(first.problems + check.problems)))
+    return HostResults(
+        name=name,
+        roles=tuple(each.role for each in own),
+        not_checked=tuple(each.role for each in own if each.found is None),
+        checks=tuple(checks.values()),
+    )
+
+
+def _not_checked(answer: HostAnswer) -> Problem:
+    hurts = f"{answer.role} {answer.name}"
+    if answer.is_older:
+        cause = f"{hurts} was not checked: it, or the master that it is connected to, runs an older version"
+        return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 version  # then upgrade it")
+    cause = f"{hurts} was not checked: it does not answer"
+    return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 doctor", hosts=(answer.name,))
+
+
+def _ports(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> Iterator[PairResult | Problem]:
+    """Judge each port of each member. Of a silent one, only a port that is dropped while another answers is a problem
+    of its own."""
+    states: dict[tuple[str, int], dict[str, PortState]] = defaultdict(dict)
+    for answer in answers:
+        for probed in answer.found.ports if answer.found is not None else ():
+            states[probed.address, probed.port][answer.name] = probed.state
+    silent = {(each.role, each.name) for each in answers if each.found is None and not each.is_older}
+    alive = {address for (address, _), seen in states.items() if set(seen.values()) != {DROPPED}}
+    for port in ports:
+        seen = {source: state for source, state in states[port.address, port.port].items() if source != port.host}
+        for source, state in seen.items():
+            check = f"tcp {port.port}"
+            yield PairResult(check=check, source=source, target=port.host, value=state, passed=state == OPEN)
+        for state in sorted(set(seen.values()) - {OPEN}):
+            if (port.role, port.host) not in silent or (state == DROPPED and port.address in alive):
+                yield pairs.closed_port(port, state, [source for source in seen if seen[source] == state])
+
+
+def _paths(answers: Sequence[HostAnswer]) -> Iterator[PairResult | Problem]:
+    """Judge the overlay. A silent node is left out: its host may be off."""
+    silent = {each.name for each in answers if each.role == "node" and each.found is None and not each.is_older}
+    surveys = {each.name: each.found.overlay for each in answers if each.found and each.found.overlay}
+    cut = []
+    for name, survey in surveys.items():
+        paths = [each for each in survey.paths if each.node not in silent]
+        way = f"overlay, udp {' '.join(map(str, survey.udp_ports))}" if survey.udp_ports else "overlay, routed"
+        for path in paths:
+            passes, whole = path.passing_bytes > 0, path.passing_bytes == path.packet_bytes
+            yield PairResult(check=way, source=name, target=path.node, value=OPEN if passes else DROPPED, passed=passes)
+            if passes:
+                size = f"{path.passing_bytes}" + ("" if whole else f" of {path.packet_bytes}")
+                yield PairResult(check="MTU found", source=name, target=path.node, value=size, passed=whole)
+            else:
+                cut.append((name, path.node))
+        if narrow := [each for each in paths if each.is_narrow]:
+            yield pairs.large_packets_lost(name, narrow)
+    yield from pairs.cut_overlay(cut, {name: survey.udp_ports for name, survey in surveys.items()})

@@ -1,0 +1,90 @@
+"""Have every host of the cluster check itself and the ways to the others, for `orchestr8 doctor --all`.
+
+The hosts are asked over the connections that the cluster has anyway, so this needs no quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.clock import Clock
+from orchestr8.doctor import exchange, ports
+from orchestr8.doctor.exchange import METHOD, Instruments
+from orchestr8.doctor.model import Examination, PortOfHost
+from orchestr8.doctor.report import DoctorReport, HostAnswer, doctor_report
+from orchestr8.errors import TooManyRequests
+from orchestr8.master.nodes.sessions import WorkerSessions
+from orchestr8.problems import Problem
+from orchestr8.raft.membership.members import INVITED
+from orchestr8.raft.store import ReplicatedStore
+from orchestr8.rpc.service import RpcService
+
+_OWN_SECONDS = 45.0
+
+
+class ClusterDoctor:
+    """Checks this master's host for others, and all hosts for a client."""
+
+    def __init__(
+        self, store: ReplicatedStore, sessions: WorkerSessions, clock: Clock, instruments: Instruments, api_port: int
+    ) -> None:
+        self._store = store
+        self._sessions = sessions
+        self._clock = clock
+        self._instruments = instruments
+        self._api_port = api_port
+        self._round = trio.Lock()
+
+    def service(self) -> RpcService:
+        return exchange.check_service(self._clock, self._examine)
+
+    async def check_all(self, status: Callable[[], Awaitable[Any]]) -> DoctorReport:
+        """Return the report, with the problems of ``status``. Raises TooManyRequests while another one is made."""
+        if self._round.locked():
+            raise TooManyRequests("this master is checking all hosts for somebody else")
+        async with self._round:
+            answers = await self._ask_all()
+        known = msgspec.convert((await status())["problems"], list[Problem])
+        return doctor_report(answers, self._ports(), known)
+
+    async def _ask_all(self) -> list[HostAnswer]:
+        answers: list[HostAnswer] = []
+
+        async def ask(role: str, name: str) -> None:
+            if (role, name) == ("master", self._store.node_id):
+                found = None
+                with trio.move_on_after(_OWN_SECONDS):
+                    found = await self._examine()
+                answers.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
+                return
+            open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
+            answers.append(await exchange.ask(role, name, open_stream(name, METHOD, {}), self._clock))
+
+        async with trio.open_nursery() as nursery:
+            for name in self._masters():
+                nursery.start_soon(ask, "master", name)
+            for node in self._store.view().list(Node):
+                nursery.start_soon(ask, "node", node.metadata.name)
+        return sorted(answers, key=lambda each: (each.role, each.name))
+
+    async def _examine(self) -> Examination:
+        others = (each for each in self._ports() if each.host != self._store.node_id)
+        return await self._instruments.examine((each.address, each.port) for each in others)
+
+    def _masters(self) -> dict[str, str]:
+        """Return the addresses of the masters that have come."""
+        members = sorted(self._store.members().members.items())
+        return {name: member.address for name, member in members if member.id != INVITED}
+
+    def _ports(self) -> list[PortOfHost]:
+        of_masters = (
+            port
+            for name, address in self._masters().items()
+            for port in (ports.api_port(name, address, self._api_port), ports.rpc_port(name, address))
+        )
+        return [*of_masters, *filter(None, map(ports.kubelet_port, self._store.view().list(Node)))]

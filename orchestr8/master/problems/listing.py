@@ -1,0 +1,25 @@
+"""List every problem that the cluster's state shows. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Iterable
+
+from orchestr8.master.problems import cluster, nodes, workloads
+from orchestr8.problems import Problem
+from orchestr8.store.view import View
+
+# In the order in which they are shown: a cause before what follows from it.
+_FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
+    nodes.node_problems,
+    workloads.failed_images,
+    workloads.unserved_addresses,
+    workloads.refused_pods,
+    workloads.waiting_claims,
+    cluster.cluster_problems,
+    workloads.stuck_rollouts,
+)
+
+
+def state_problems(view: View, now: dt.datetime) -> list[Problem]:
+    return [problem for find in _FINDERS for problem in find(view, now)]

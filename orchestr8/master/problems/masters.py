@@ -1,0 +1,131 @@
+"""Find what is wrong with the masters and their store, from what one master knows. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from orchestr8 import limits
+from orchestr8.doctor.host_checks import slow_disk
+from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem, Severity
+from orchestr8.raft.admin import FollowerProgress
+from orchestr8.raft.health.audit import REMEDY
+from orchestr8.raft.health.stats import AuditStatus, RaftStatus, StaleDisk
+from orchestr8.raft.membership.members import INVITED, Members
+
+Replication = Mapping[str, FollowerProgress] | None
+STATE_DIFFERS = "StateDiffers"
+OLD_COPY_OF_DISK = "OldCopyOfDisk"
+_FULL_WARNING_SHARE = 0.9
+_FREE_SPACE = "du -x -d3 -h /var | sort -h | tail  # free space on the disk of its state directory"
+
+
+def master_problems(raft: RaftStatus, members: Members, progress: Replication, quorum: bool) -> Iterator[Problem]:
+    """Yield the problems, but for ``state_differs``. ``progress``: what the leader sees, None if it was not reached."""
+    if not quorum:
+        remedy = (
+            "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on the one that"
+            " is left: systemctl stop orchestr8-master && orchestr8 master recover"
+        )
+        yield _of_cluster("NoQuorum", "no quorum: what is shown may be old and nothing can be changed", remedy, FAILURE)
+    for peer, why in sorted(raft.refusal_reasons.items()):
+        cause = f"{raft.node_id} and {peer} do not work together: {why}"
+        yield _of_cluster("MastersDisagree", cause, "orchestr8 master list", FAILURE)
+    yield from store_problems(raft)
+    if quorum:
+        yield from (_absent(name, members) for name in members.voters if _is_away(name, raft, progress))
+        yield from filter(None, (_waiting(name, members, raft, progress) for name in members.learners))
+    voters = len(members.voters)
+    if voters % 2 == 0:
+        remedy = (
+            f"orchestr8 master add NAME ADDRESS  # or let one only follow: orchestr8 master demote {members.voters[-1]}"
+        )
+        yield _of_cluster("EvenVoters", f"{voters} masters vote, which is no safer than {voters - 1}", remedy)
+
+
+def store_problems(raft: RaftStatus) -> Iterator[Problem]:
+    """Yield the problems of disks and of the store's size."""
+    me, stats = raft.node_id, raft.stats
+    if raft.disk_error:
+        cause = f"master {me} cannot write its journal: {raft.disk_error}"
+        yield _of_master(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, there=True)
+    yield from map(old_copy, raft.stale_disks)
+    if stats is None:
+        return
+    for name in stats.masters_low_on_space:
+        free = f" ({stats.disk_free_bytes // limits.MIB} MiB)" if name == me else ""
+        cause = f"No space left on the disk of its state directory{free}: it leads no more than it must"
+        yield _of_master(name, "LowOnSpace", cause, _FREE_SPACE, FAILURE, there=True)
+    if slow := slow_disk(me, stats.sync_p99_seconds or 0.0):
+        yield slow
+    full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
+    if full > _FULL_WARNING_SHARE:
+        size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
+        cause = f"the store is {full:.0%} full ({size}): at 100 % nothing can be created"
+        yield _of_cluster("StoreFull", cause, "orchestr8 get all,configmaps,secrets -A  # delete what is not needed")
+
+
+def old_copy(copy: StaleDisk) -> Problem:
+    """Describe a master that was started with an old copy of its disk."""
+    state = "it does not vote until it has caught up" if copy.is_behind else "it has caught up"
+    cause = (
+        f"master {copy.name} was started with an old copy of its disk: its log ended at entry {copy.last_index}, and it"
+        f" had acknowledged {copy.acknowledged_index}; {state}"
+    )
+    remedy = "Never put back a snapshot of a master's host: remove the master and add it anew"
+    return _of_master(copy.name, OLD_COPY_OF_DISK, cause, remedy)
+
+
+def state_differs(audit: AuditStatus) -> Problem:
+    """Describe a self-check that has found different states: the one problem with the data itself."""
+    if audit.differing:
+        cause = (
+            f"the state of {', '.join(audit.differing)} differs from the majority's at index {audit.index}; it stops"
+        )
+        return _of_cluster(STATE_DIFFERS, cause, REMEDY, FAILURE)
+    names = ", ".join(audit.undecided)
+    cause = f"the states of {names} differ at index {audit.index} and no majority agrees; writes are refused"
+    remedy = "bring the missing masters back, or restore a backup (orchestr8 backup restore)"
+    return _of_cluster(STATE_DIFFERS, cause, remedy, FAILURE)
+
+
+def _is_away(name: str, raft: RaftStatus, progress: Replication) -> bool:
+    """Return whether the master is away as the leader sees it, else this master, which may have lost sight of it."""
+    if progress is not None and name in progress:
+        return not progress[name].connected
+    return name != raft.node_id and name not in raft.connected
+
+
+def _absent(name: str, members: Members) -> Problem:
+    cause = f"master {name} ({members.members[name].address}) is not there"
+    remedy = (
+        f"systemctl start orchestr8-master  # if it is lost for good: orchestr8 master remove {name}, then orchestr8"
+        " master add NAME ADDRESS"
+    )
+    return _of_master(name, "MasterAway", cause, remedy, FAILURE, there=True)
+
+
+def _waiting(name: str, members: Members, raft: RaftStatus, progress: Replication) -> Problem | None:
+    """Return why a learner does not become a voter, or None when it shall not, or soon will."""
+    if members.members[name].id == INVITED:
+        remedy = f"orchestr8 token create --role master  # for its host; to forget it: orchestr8 master remove {name}"
+        return _of_master(name, "MasterNotJoined", f"master {name} was added and has not come yet", remedy)
+    if _is_away(name, raft, progress):
+        remedy = f"systemctl start orchestr8-master  # or: orchestr8 master remove {name}"
+        return _of_master(name, "MasterAway", f"master {name} is a learner and is not there", remedy, there=True)
+    lag = progress[name].lag_entries if progress is not None and name in progress else 0
+    if members.members[name].held or lag <= limits.MEMBER_LAG_ENTRIES:
+        return None
+    cause = f"master {name} is {lag} entries behind; it will vote when it has caught up"
+    return _of_master(name, "LearnerBehind", cause, "orchestr8 master list")
+
+
+def _of_cluster(reason: str, cause: str, remedy: str, severity: Severity = WARNING) -> Problem:
+    return Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy=remedy, severity=severity)
+
+
+def _of_master(
+    name: str, reason: str, cause: str, remedy: str, severity: Severity = WARNING, *, there: bool = False
+) -> Problem:
+    """Return a master's problem. ``there``: the remedy is typed on its host."""
+    hosts = (name,) if there else ()
+    return Problem(reason=reason, cause=cause, hurts=f"master {name}", remedy=remedy, severity=severity, hosts=hosts)

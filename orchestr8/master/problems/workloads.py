@@ -1,0 +1,144 @@
+"""Find what keeps users' objects from working, other than the pods themselves: rollouts, refusals, claims, images,
+addresses. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator, Mapping
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.events import Event
+from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.network import reservations
+from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.api.status import find_condition
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.master import settings
+from orchestr8.problems import Problem
+from orchestr8.store.view import View
+
+_CLAIM_SECONDS = 30  # a claim and its class may come in any order, and a provisioner needs a moment
+_WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
+_LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
+
+
+def stuck_rollouts(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for deployment in view.list(Deployment):
+        progressing = find_condition(deployment, "Progressing")
+        if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
+            status = deployment.status
+            counts = f"{status.updated_replicas or 0} of {deployment.spec.replicas} pods are new"
+            yield Problem(
+                reason=progressing.reason,
+                cause=f"its rollout is stuck: {counts}, {status.available_replicas or 0} are available",
+                hurts=_hurts(deployment),
+                remedy=f"orchestr8 rollout undo {_typed(deployment)}  # or mend its new pods",
+                since=progressing.last_transition_time,
+                lasting=True,
+            )
+
+
+def refused_pods(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the workloads whose pods are not even made, because a quota or another rule refuses them."""
+    for replica_set in view.list(ReplicaSet):
+        failure = find_condition(replica_set, "ReplicaFailure")
+        if failure is not None and failure.status == "True":
+            yield _refused(replica_set, failure.message or "", failure.last_transition_time)
+    # These kinds have no condition for it. Their event outlives the refusal, so it counts only while pods are missing.
+    short: list[Object] = [
+        *(each for each in view.list(StatefulSet) if each.status.replicas < (each.spec.replicas or 0)),
+        *(e for e in view.list(DaemonSet) if e.status.current_number_scheduled < e.status.desired_number_scheduled),
+        *(each for each in view.list(Job) if _has_no_pods(each)),
+    ]
+    for each in short:
+        event = _newest_events(view).get(each.metadata.uid or "")
+        if event is not None and event.reason == "FailedCreate":
+            yield _refused(each, (event.message or "").removeprefix("Error creating: "), event.first_timestamp)
+
+
+def _has_no_pods(job: Job) -> bool:
+    has_ended = any(each.type in ("Complete", "Failed") and each.status == "True" for each in job.status.conditions)
+    return not (has_ended or job.spec.suspend or job.status.active)
+
+
+def _refused(workload: Object, why: str, since: dt.datetime | None) -> Problem:
+    owner, namespace = controller_of(workload), workload.metadata.namespace
+    by_quota = "quota" in why
+    return Problem(
+        reason="QuotaRefuses" if by_quota else "FailedCreate",
+        cause=f"its pods are refused: {why}",
+        hurts=f"{owner.kind.lower()} {namespace}/{owner.name}" if owner is not None else _hurts(workload),
+        remedy=f"orchestr8 describe resourcequota -n {namespace}  # raise it, or ask for less"
+        if by_quota
+        else f"orchestr8 describe {_typed(workload)}",
+        since=since,
+        lasting=True,
+    )
+
+
+def waiting_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the claims that have lost their volume or get none. One that waits for its first pod is as it should be."""
+    for claim in view.list(PersistentVolumeClaim):
+        made, phase = claim.metadata.creation_timestamp, claim.status.phase
+        if phase == "Bound" or claim.metadata.deletion_timestamp is not None:
+            continue
+        remedy = f"orchestr8 describe {_typed(claim)}"
+        if phase == "Lost":
+            cause = f"its volume {claim.spec.volume_name} is no more"
+            yield Problem(reason="ClaimLost", cause=cause, hurts=_hurts(claim), remedy=remedy, lasting=True)
+        elif made is not None and (now - made).total_seconds() >= _CLAIM_SECONDS:
+            event = _newest_events(view).get(claim.metadata.uid or "")
+            if event is not None and event.reason not in _WAITS_FOR_ITS_POD:
+                remedy = "orchestr8 get storageclasses,persistentvolumes  # make what it asks for, or claim anew"
+                cause = f"it gets no volume: {event.message}"
+                yield Problem(reason="ClaimWaits", cause=cause, hurts=_hurts(claim), remedy=remedy, since=made)
+
+
+def failed_images(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the images from files that a node could not load. Failed pulls are problems of their pods."""
+    for image in view.list(LoadedImage):
+        if failed := [each for each in image.status.nodes if each.state == "Failed"]:
+            yield Problem(
+                reason="ImageNotLoaded",
+                cause=f"it is not loaded on {', '.join(each.node for each in failed)}: {failed[0].message}",
+                hurts=f"image {next(iter(image.spec.names), image.metadata.name)}",
+                remedy="orchestr8 image load FILE",
+            )
+
+
+def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield the Services that an earlier version accepted as they are, with addresses that nodes leave out."""
+    kept = reservations.host_reservations(
+        settings.cluster_settings(view), view.list(Node), view.get(EndpointSlice, *reservations.API_SERVICE)
+    )
+    for service in view.list(Service):
+        for address in service.spec.external_ips:
+            if why := kept.refuses_address(address) or kept.refuses_external(address):
+                cause = f"{_hurts(service)} is not reached at one of its externalIPs: {why}"
+                remedy = f"orchestr8 edit {_typed(service)}"
+                yield Problem(reason="AddressNotServed", cause=cause, hurts=_hurts(service), remedy=remedy)
+
+
+def _hurts(obj: Object) -> str:
+    return f"{obj.kind.lower()} {obj.metadata.namespace}/{obj.metadata.name}"
+
+
+def _typed(obj: Object) -> str:
+    """Return the object as the command line takes it."""
+    return f"{obj.kind.lower()}/{obj.metadata.name} -n {obj.metadata.namespace}"
+
+
+def _newest_events(view: View) -> Mapping[str, Event]:
+    """Return the newest event of each object but pods, by its uid."""
+    return view.derived(frozenset({"Event"}), _newest_by_uid)
+
+
+def _newest_by_uid(view: View) -> Mapping[str, Event]:
+    events = (each for each in view.list(Event) if each.involved_object.kind != "Pod")
+    ordered = sorted(events, key=lambda each: (each.last_timestamp or _LONG_AGO, each.type == "Warning"))
+    return {each.involved_object.uid or "": each for each in ordered}

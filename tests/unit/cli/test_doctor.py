@@ -1,0 +1,86 @@
+"""What `orchestr8 doctor` prints, and its exit codes, with masters that answer, refuse, are older or are gone."""
+
+import json
+
+import msgspec
+import pytest
+
+from orchestr8.cli.verbs import doctor
+from orchestr8.doctor.host_checks import no_forwarding, slow_disk
+from orchestr8.doctor.model import CheckResult, Examination
+from orchestr8.doctor.report import HostAnswer, doctor_report
+from tests import ports
+from tests.unit.cli import api_server
+from tests.unit.cli.conftest import write_kubeconfig
+
+DOCTOR, STATUS = ("POST", "/orchestr8/v1/doctor"), ("GET", "/orchestr8/v1/status")
+SLOW, OFF = slow_disk("m1", 0.2), no_forwarding("w1")
+
+
+def answer(name, *problems):
+    return HostAnswer(role="node", name=name, found=Examination(checks=(CheckResult("probe", "seen", problems),)))
+
+
+def as_json(value):
+    return json.loads(msgspec.json.encode(value))
+
+
+@pytest.fixture(autouse=True)
+def on_a_worker(monkeypatch):
+    """Keep the command off the machine that runs the tests."""
+    monkeypatch.setattr(doctor, "examine_this_host", lambda roles, masters: ([answer("here")], []))
+    monkeypatch.setattr(doctor, "roles_here", lambda: ["worker"])
+
+
+@pytest.mark.parametrize(
+    ("problems", "exit_code", "cell", "last"),
+    [
+        ((), 0, "seen", "Found no problem."),
+        ((SLOW,), 1, "WARN seen", "Found one warning."),
+        ((SLOW, OFF), 11, "FAIL seen", "Found one failure and one warning."),
+    ],
+)
+def test_the_exit_code_is_that_of_the_worst_problem(cli, api, problems, exit_code, cell, last):
+    report = doctor_report([answer("w1", *problems), *(answer(f"x{n}") for n in range(6))], (), ())
+    api.canned[DOCTOR] = (200, as_json(report))
+    result = cli("doctor --all")
+    lines = result.stdout.splitlines()
+    assert (result.exit_code, lines[-1]) == (exit_code, last)
+    assert lines[2].split()[1:][: len(cell.split())] == cell.split()
+    assert sum(line.startswith("CHECK") for line in lines) == 2, "seven hosts are too wide for one table"
+    assert all(f"{each.severity}: {each.text()}" in lines for each in problems)
+    in_json = cli("doctor --all --json")
+    assert (in_json.exit_code, json.loads(in_json.stdout)) == (exit_code, as_json(report))
+
+
+def test_it_says_of_a_problem_what_status_says(cli, api):
+    api.canned[STATUS] = (200, {"quorum": True, "problems": as_json([SLOW]), "warnings": [SLOW.text()]})
+    (line,) = cli("status").stderr.splitlines()
+    assert line in cli("doctor").stdout.splitlines()
+
+
+def test_older_masters_are_named_and_their_warnings_shown(cli, api):
+    api.canned[DOCTOR] = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
+    api.canned[STATUS] = (200, {"quorum": True, "warnings": ["m2 is away"]})
+    result = cli("doctor --all")
+    assert result.exit_code == 1
+    assert all(words in result.stdout for words in ("masters run an older version", "m2 is away", "here"))
+
+
+def test_who_may_not_check_all_is_refused(cli, api):
+    api.canned[DOCTOR] = (403, api_server.status(403, "Forbidden", "jo may not"))
+    assert cli("doctor --all").exit_code == 5
+
+
+@pytest.mark.parametrize("line", ["doctor", "doctor --all"])
+def test_without_any_master_this_host_is_still_checked(cli, line):
+    write_kubeconfig(cli.kubeconfig, [f"https://127.0.0.1:{ports.free_port()}"])
+    result = cli(line)
+    assert result.exit_code == 11
+    assert "failure: the cluster does not answer" in result.stdout and "seen" in result.stdout
+
+
+def test_a_host_in_no_cluster_is_checked_alone(cli):
+    cli.kubeconfig.unlink()
+    result = cli("doctor --json")
+    assert (result.exit_code, json.loads(result.stdout)["hosts"][0]["name"]) == (0, "here")

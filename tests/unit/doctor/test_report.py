@@ -1,0 +1,83 @@
+"""What hosts have found out about each other becomes few problems, each of which names the host to mend."""
+
+from __future__ import annotations
+
+from orchestr8.doctor.model import CheckResult, Examination, OverlaySurvey, ProbedPath, ProbedPort
+from orchestr8.doctor.pairs import closed_port, large_packets_lost
+from orchestr8.doctor.ports import api_port, rpc_port
+from orchestr8.doctor.report import HostAnswer, doctor_report
+
+PORTS = [api_port("m2", "10.0.0.2:7443", 6443), rpc_port("m2", "10.0.0.2:7443")]
+NODES = ("w1", "w2", "w3")
+
+
+def probing(name, api, rpc):
+    ports = (ProbedPort("10.0.0.2", 6443, api), ProbedPort("10.0.0.2", 7443, rpc))
+    return HostAnswer(role="node", name=name, found=Examination(ports=ports))
+
+
+def overlay(passing, udp_ports=(4789,), nodes=NODES):
+    """Return the nodes' answers. ``passing``: the largest packet between two of them, where it is not 1450."""
+    answers = []
+    for name in nodes:
+        sizes = {peer: passing.get((min(name, peer), max(name, peer)), 1450) for peer in NODES if peer != name}
+        survey = OverlaySurvey(tuple(ProbedPath(peer, 1450, size) for peer, size in sizes.items()), udp_ports)
+        answers.append(HostAnswer(role="node", name=name, found=Examination(overlay=survey)))
+    return answers
+
+
+def reasons(answers, ports=(), known=()):
+    return [each.reason for each in doctor_report(answers, ports, known).problems]
+
+
+def test_a_dropped_port_is_one_problem_of_its_host_whoever_has_tried():
+    answers = [probing("w1", "dropped", "open"), probing("w2", "dropped", "open"), probing("w3", "open", "open")]
+    report = doctor_report(answers, PORTS, [])
+    (problem,) = report.problems
+    assert problem.text().startswith("master m2 is not reached at port 6443/tcp (its API) from w1, w2: a firewall")
+    assert problem.hosts == ("m2",)
+    assert [(each.source, each.check) for each in report.pairs if not each.passed] == [
+        ("w1", "tcp 6443"),
+        ("w2", "tcp 6443"),
+    ]
+
+
+def test_no_firewall_is_blamed_for_a_host_that_is_off_or_a_master_that_is_stopped():
+    silent = HostAnswer(role="master", name="m2")
+    assert reasons([silent, probing("w1", "dropped", "dropped")], PORTS) == ["NotChecked"]
+    assert reasons([silent, probing("w1", "refused", "refused")], PORTS) == ["NotChecked"]
+    assert reasons([silent, probing("w1", "open", "dropped")], PORTS) == ["PortClosed", "NotChecked"]
+    assert reasons(
+        [*overlay({("w1", "w3"): 0, ("w2", "w3"): 0}, nodes=NODES[:2]), HostAnswer(role="node", name="w3")]
+    ) == ["NotChecked"]
+
+
+def test_the_node_that_reaches_nobody_is_blamed_and_of_a_single_pair_both_are():
+    (problem,) = doctor_report(overlay({("w1", "w3"): 0, ("w2", "w3"): 0}), (), ()).problems
+    assert (problem.hurts, problem.hosts) == ("node w3", ("w3",))
+    assert problem.remedy.startswith("iptables -I INPUT -p udp --dport 4789 -j ACCEPT")
+    (problem,) = doctor_report(overlay({("w1", "w3"): 0}), (), ()).problems
+    assert problem.hosts == ("w1", "w3")
+    (problem,) = doctor_report(overlay({("w1", "w3"): 0}, udp_ports=()), (), ()).problems
+    assert '"overlay":"vxlan"' in problem.remedy
+
+
+def test_what_the_status_remembers_gives_way_to_what_was_just_measured():
+    remembered = [large_packets_lost("w1", [ProbedPath("w2", 1450, 1300)]), closed_port(PORTS[0], "dropped", ["m1"])]
+    assert reasons([*overlay({}), probing("w4", "open", "open")], PORTS, remembered) == []
+    assert reasons([], (), remembered) == ["LargePacketsLost", "PortClosed"]
+    narrow = doctor_report(overlay({("w1", "w2"): 1348}), (), remembered[:1])
+    assert [(each.hurts, "1348 pass" in each.cause) for each in narrow.problems] == [
+        ("node w1", True),
+        ("node w2", True),
+    ]
+
+
+def test_a_host_with_both_roles_is_one_column_that_shows_the_worse_of_a_check():
+    low = closed_port(PORTS[0], "dropped", ["m1"])
+    answers = [
+        HostAnswer(role="master", name="h1", found=Examination(checks=(CheckResult("disk", "little", (low,)),))),
+        HostAnswer(role="node", name="h1", found=Examination(checks=(CheckResult("disk", "much"),))),
+    ]
+    (host,) = doctor_report(answers, (), ()).hosts
+    assert (host.roles, host.checks) == (("master", "node"), (CheckResult("disk", "little", (low,)),))

@@ -1,0 +1,149 @@
+"""What was silent before is in the one list: each problem with its cause, since when, whom it hurts and its remedy."""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Any
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from orchestr8.api import codec
+from orchestr8.api.meta import Object
+from orchestr8.doctor.host_checks import no_forwarding
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines, problem_metrics
+from tests.unit.master.test_status import holding
+
+NOW = dt.datetime(2026, 11, 24, 12, 0, tzinfo=dt.UTC)
+EARLIER, JUST_NOW = "2026-11-24T11:55:00Z", "2026-11-24T11:59:55Z"
+QUOTA = "exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2"
+
+
+def made(kind: str, name: str = "web", metadata: dict[str, Any] | None = None, **parts: Any) -> Object:
+    place = {} if kind in ("Node", "LoadedImage") else {"namespace": "shop"}
+    head = {"name": name, "uid": f"uid-{name}", "creationTimestamp": EARLIER, **place, **(metadata or {})}
+    return codec.from_builtins(kind, {"metadata": head, **parts})
+
+
+def condition(kind: str, status: str, **more: str) -> dict[str, str]:
+    return {"type": kind, "status": status, "lastTransitionTime": EARLIER, **more}
+
+
+def event(kind: str, reason: str, message: str, at: str = EARLIER) -> Object:
+    about = {"kind": kind, "name": "web", "uid": "uid-web"}
+    times = {"firstTimestamp": at, "lastTimestamp": at}
+    return made("Event", f"web.{reason.lower()}", involvedObject=about, reason=reason, message=message, **times)
+
+
+def node(*conditions: dict[str, str]) -> Object:
+    return made("Node", "w1", status={"conditions": list(conditions)})
+
+
+def lines(*objects: Object) -> list[str]:
+    return problem_lines(state_problems(holding(*objects), NOW), NOW)
+
+
+STUCK = {"updatedReplicas": 1, "availableReplicas": 2}
+STUCK["conditions"] = [condition("Progressing", "False", reason="ProgressDeadlineExceeded")]  # type: ignore[assignment]
+OWNED = {"ownerReferences": [{"kind": "Deployment", "name": "web", "uid": "d", "controller": True}]}
+REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
+NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "ssd" not found')
+
+
+@pytest.mark.parametrize(
+    ("objects", "line"),
+    [
+        (
+            [made("Deployment", spec={"replicas": 3}, status=STUCK)],
+            "deployment shop/web: its rollout is stuck: 1 of 3 pods are new, 2 are available, for 5 m."
+            " Next: orchestr8 rollout undo deployment/web -n shop",
+        ),
+        (
+            [
+                made(
+                    "ReplicaSet",
+                    "web-1",
+                    OWNED,
+                    status={"conditions": [condition("ReplicaFailure", "True", message=QUOTA)]},
+                )
+            ],
+            f"deployment shop/web: its pods are refused: {QUOTA}, for 5 m. Next: orchestr8 describe resourcequota",
+        ),
+        (
+            [made("StatefulSet", spec={"replicas": 3}, status={"replicas": 2}), REFUSED],
+            f"statefulset shop/web: its pods are refused: {QUOTA}, for 5 m.",
+        ),
+        (
+            [made("Job"), event("Job", "FailedCreate", "Error creating: violates PodSecurity")],
+            "job shop/web: its pods are refused: violates PodSecurity, for 5 m. Next: orchestr8 describe job/web",
+        ),
+        (
+            [made("PersistentVolumeClaim", status={"phase": "Pending"}), NO_CLASS],
+            'persistentvolumeclaim shop/web: it gets no volume: storageclass "ssd" not found, for 5 m.',
+        ),
+        (
+            [made("PersistentVolumeClaim", spec={"volumeName": "pv1"}, status={"phase": "Lost"})],
+            "persistentvolumeclaim shop/web: its volume pv1 is no more",
+        ),
+        (
+            [
+                made(
+                    "LoadedImage",
+                    spec={"names": ["localhost/a:1"]},
+                    status={"nodes": [{"node": "w1", "state": "Failed", "message": "full"}]},
+                )
+            ],
+            "image localhost/a:1: it is not loaded on w1: full",
+        ),
+        (
+            [node(condition("Ready", "False"), condition("RuntimeReady", "False"))],
+            "node w1 is not ready for pods: Podman's service does not answer, for 5 m. Next, on w1: systemctl restart",
+        ),
+        (
+            [node(condition("Ready", "False", message="the host is shutting down"), condition("RuntimeReady", "True"))],
+            "node w1 is not ready: the host is shutting down, for 5 m.",
+        ),
+    ],
+)
+def test_a_problem_is_told_with_whom_it_hurts_since_when_and_the_remedy(objects: list[Object], line: str) -> None:
+    (found,) = lines(*objects)
+    assert found.startswith(line)
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        [made("StatefulSet", spec={"replicas": 2}, status={"replicas": 2}), REFUSED],
+        [made("StatefulSet", spec={"replicas": 3}), REFUSED, event("StatefulSet", "SuccessfulCreate", "", JUST_NOW)],
+        [made("Job", status={"conditions": [condition("Failed", "True")]}), event("Job", "FailedCreate", QUOTA)],
+        [made("PersistentVolumeClaim", status={"phase": "Bound"}), NO_CLASS],
+        [made("PersistentVolumeClaim", metadata={"creationTimestamp": JUST_NOW}), NO_CLASS],
+        [made("PersistentVolumeClaim"), event("PersistentVolumeClaim", "WaitForFirstConsumer", "waiting")],
+    ],
+)
+def test_what_has_passed_or_is_as_it_should_be_is_none(objects: list[Object]) -> None:
+    assert lines(*objects) == []
+
+
+def test_a_silent_node_hurts_the_pods_that_run_on_it() -> None:
+    pods = [made("Pod", name, spec={"nodeName": on}) for name, on in (("a", "w1"), ("b", "w1"), ("c", "w2"))]
+    problem = state_problems(holding(node(condition("Ready", "Unknown")), *pods), NOW)[0]
+    assert (problem.reason, problem.pods, problem.severity) == ("NodeNotReady", 2, FAILURE)
+
+
+def test_what_a_node_reports_and_what_doctor_measures_there_is_one_problem_in_the_same_words() -> None:
+    measured = no_forwarding("w1")
+    message = f"ufw: an older node's words\n{as_message(measured.cause, measured.remedy)}"
+    reported = node(condition("Ready", "True"), condition("HostFitsPods", "False", message=message))
+    older, same = state_problems(holding(reported), NOW)
+    assert same.text() == measured.text()
+    assert older.text() == "node w1: ufw: an older node's words. Next: orchestr8 describe node w1"
+    assert merged([measured], [older, same]) == [measured, older]
+
+
+def test_metrics_count_all_and_name_a_bounded_number_in_a_form_that_prometheus_reads() -> None:
+    many = [Problem(reason="Odd", cause="c", hurts=f'pod "\\\n{n}', remedy="r") for n in range(PROBLEMS_SHOWN + 5)]
+    counts, named = text_string_to_metric_families(problem_metrics([no_forwarding("w1"), *many]))
+    assert {each.labels["severity"]: each.value for each in counts.samples} == {"failure": 1, "warning": len(many)}
+    assert [each.labels["hurts"] for each in named.samples] == ["node w1", *(e.hurts for e in many[:-5]), "cluster"]

@@ -1,0 +1,52 @@
+"""Any master has every host check itself, over the cluster's own connections; on a virtual clock."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from orchestr8.doctor.exchange import Instruments
+from orchestr8.doctor.model import CheckResult
+from orchestr8.errors import TooManyRequests
+from tests.simulation.cluster.world import world_of
+
+
+async def test_all_are_asked_and_who_is_older_silent_or_an_hour_wrong_is_named(autojump_clock: MockClock) -> None:
+    knocked: set[tuple[str, int]] = set()
+
+    def instruments(name: str) -> Instruments | None:
+        async def check_host() -> list[CheckResult]:
+            await trio.sleep(1)
+            return [CheckResult("kernel", f"of {name}")]
+
+        async def knock(address: str, port: int):
+            knocked.add((address, port))
+            return "open"
+
+        return Instruments(check_host, knock) if name not in ("m3", "w3") else None  # as the release: no such stream
+
+    async with world_of(seed=1, masters=3, workers=4, instruments=instruments) as world:
+        await trio.sleep(20)
+        await world.workers["w4"].kill()
+        world.masters["m2"].clock.step_seconds = 3600.0
+        deps = world.masters["m1"].deps
+        assert deps is not None and deps.doctor_fn is not None
+        report = await deps.doctor_fn()
+        checked = {host.name: [each.value for each in host.checks if each.name == "kernel"] for host in report.hosts}
+        assert checked == {"m3": [], "w3": [], "w4": []} | {name: [f"of {name}"] for name in ("m1", "m2", "w1", "w2")}
+        left_out = {each.hurts: each.cause for each in report.problems if each.reason == "NotChecked"}
+        assert {hurts: "older version" in cause for hurts, cause in left_out.items()} == {
+            "master m3": True,
+            "node w3": True,
+            "node w4": False,
+        }
+        (skew,) = (each for each in report.problems if each.reason == "ClockSkew")
+        assert skew.hosts == ("m2",)
+        assert {address for address, _ in knocked} == {"m1", "m2", "m3"}
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(deps.doctor_fn)
+            await trio.testing.wait_all_tasks_blocked()
+            with pytest.raises(TooManyRequests):
+                await deps.doctor_fn()
