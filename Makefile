@@ -14,7 +14,8 @@ BIN := $(VENV)/bin
 
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
-TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server
+TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
+                 zstd zsh fish bash-completion mandoc man-db
 BENCH_PACKAGES := wrk etcd-server
 
 .PHONY: demo demo-down test check bench bench-api bench-node bench-store kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
@@ -83,7 +84,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
 # Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
@@ -98,9 +99,9 @@ test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tm
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
 
-# The newest that conda-forge has: Kubernetes' own servers, and Prometheus (Debian's lacks discovery in Kubernetes).
+# The newest that conda-forge has: Kubernetes' own servers, Docker Compose, and Prometheus (Debian's is too old).
 kubernetes-server: .tmp/kubernetes-server
-.tmp/kubernetes-server .tmp/prometheus: | venv
+.tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
 	@$(PYTHON) -m venv $@.rattler && $@.rattler/bin/pip install -q --disable-pip-version-check py-rattler==0.28.0
 	@rm -rf $@.new && $@.rattler/bin/python -m tests.kubernetes.install $(@F) $@.new

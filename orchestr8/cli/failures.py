@@ -1,8 +1,4 @@
-"""Turn errors into what the user sees: a line, a hint what to do next, and an exit code.
-
-0 ok   1 failed   2 usage   3 not found   4 conflict   5 denied   6 unreachable   7 timed out
-8 outcome unknown   9 invalid manifest   11 check failed   130 interrupted
-"""
+"""Turn errors into what the user sees: a line, a hint what to do next, and an exit code."""
 
 from __future__ import annotations
 
@@ -24,7 +20,23 @@ UNREACHABLE = 6
 TIMED_OUT = 7
 INVALID_MANIFEST = 9
 CHECK_FAILED = 11
-KUBECTL_FROM = "https://kubernetes.io/docs/tasks/tools/ or `apt install kubernetes-client`"
+
+# The manual page and docs/reference/command-line.md show this table.
+EXIT_CODES = {
+    0: "success",
+    FAILED: "failed; also a warning of `doctor`, a difference of `diff`, a no of `auth can-i`",
+    2: "wrong usage or settings",
+    NOT_FOUND: "not found",
+    4: "conflict, or exists already",
+    DENIED: "denied",
+    UNREACHABLE: "unreachable, busy, or without a quorum: nothing was done",
+    TIMED_OUT: "timed out waiting",
+    8: "outcome unknown: look before you repeat it",
+    INVALID_MANIFEST: "invalid manifest, object or release file",
+    CHECK_FAILED: "a check failed",
+    130: "interrupted",
+    141: "the reader of the output has gone, as with `| head`",
+}
 
 # code in errors.py -> (exit code, what to do next)
 _TABLE: dict[str, tuple[int, str]] = {
@@ -35,6 +47,7 @@ _TABLE: dict[str, tuple[int, str]] = {
     errors.Unauthenticated.code: (DENIED, "fetch a fresh kubeconfig with `orchestr8 kubeconfig` on a master"),
     errors.Forbidden.code: (DENIED, "ask somebody with the right, or choose another --context"),
     errors.Unavailable.code: (UNREACHABLE, "see which masters are up with `orchestr8 status`"),
+    errors.OlderMasters.code: (UNREACHABLE, ""),
     errors.TooManyRequests.code: (UNREACHABLE, "the cluster is busy: try again in a moment"),
     errors.DeadlineExceeded.code: (TIMED_OUT, "it may still be under way: look with `orchestr8 get`"),
     errors.OutcomeUnknown.code: (8, "it may or may not have been done: look with `orchestr8 get` before you repeat it"),
@@ -67,7 +80,8 @@ def failure(error: Orchestr8Error, *, where: str = "", of_api: bool = True) -> F
     The hints of the table are for users of the API. A verb that works on this host sets ``of_api`` to False, and its
     messages say what to do.
     """
-    exit_code, hint = _TABLE.get(error.code, (FAILED, ""))
+    codes = [each.code for each in type(error).__mro__ if issubclass(each, Orchestr8Error)]
+    exit_code, hint = next((_TABLE[code] for code in (error.code, *codes) if code in _TABLE), (FAILED, ""))
     hint = (hint or _list_hint(error)) if of_api else ""
     message = f"{where}: {error.message}" if where else error.message
     if isinstance(error, Invalid):

@@ -14,7 +14,7 @@ import click
 
 from orchestr8 import text_files
 from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.failures import KUBECTL_FROM, Failure, failure
+from orchestr8.cli.failures import Failure, failure
 from orchestr8.errors import BadRequest, Orchestr8Error
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def _name_kubectl(context: click.Context, _: click.Parameter, folder: str | None
         verb = context.info_name
         raise Failure(
             "orchestr8 does not build kustomizations, but kubectl does",
-            f"kubectl kustomize {folder} | orchestr8 {verb} -f -    (to get kubectl: {KUBECTL_FROM})",
+            f"orchestr8 kubectl kustomize {folder} | orchestr8 {verb} -f -",
             exit_code=2,
         )
 

@@ -15,6 +15,7 @@ from orchestr8.terminal_text import guard_terminals
 
 _INTERRUPTED = 130
 _PIPE_CLOSED = 141  # the reader of our output has gone (`| head`)
+_COMPLETE = "_ORCHESTR8_COMPLETE"  # set by a shell in which somebody has pressed Tab
 _TAKEN = ("exec", "set")  # Python has these names already
 
 # section of --help -> verb -> (module in verbs/, one line for --help)
@@ -48,6 +49,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "api-versions": ("api_resources", "List the API versions that the cluster serves"),
         "explain": ("api_resources", "Explain a kind and its fields"),
         "wait": ("wait", "Wait until objects meet a condition"),
+        "kubectl": ("kubectl", "Run kubectl, with the same kubeconfig"),
     },
     "Look closer": {
         "events": ("events", "Show recent events"),
@@ -97,7 +99,7 @@ class Verbs(click.Group):
     """Load only the verb that was typed."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        if (verb := " ".join(args[:2])) in _KUBECTLS:
+        if (verb := " ".join(args[:2])) in _KUBECTLS and not ctx.resilient_parsing:
             raise click.UsageError(_missing(verb), ctx)
         return super().parse_args(ctx, list(normalized_words(self, args)))
 
@@ -119,6 +121,13 @@ class Verbs(click.Group):
             with formatter.section(title):
                 formatter.write_dl([(verb.ljust(widest), text) for verb, (_, text) in rows.items()])
 
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[Any]:
+        """Offer the verbs from the table, so that a Tab loads none of them."""
+        from click.shell_completion import CompletionItem
+
+        verbs = [CompletionItem(verb, help=text) for verb, (_, text) in VERBS.items() if verb.startswith(incomplete)]
+        return [*verbs, *click.Command.shell_complete(self, ctx, incomplete)]
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
@@ -131,11 +140,8 @@ class Verbs(click.Group):
 def _missing(verb: str) -> str:
     import difflib
 
-    from orchestr8.cli.failures import KUBECTL_FROM
-
     if verb in _KUBECTLS:
-        message = f"kubectl has {verb!r}, orchestr8 has not: `kubectl {verb}` works with the same kubeconfig"
-        return f"{message}. To get it: {KUBECTL_FROM}"
+        return f"kubectl has {verb!r}: type `orchestr8 kubectl {verb}`"
     similar = difflib.get_close_matches(verb, VERBS, n=1)
     return f"there is no verb {verb!r}: " + (f"did you mean {similar[0]!r}?" if similar else "see `orchestr8 --help`")
 
@@ -151,7 +157,7 @@ First steps on one host:
   orchestr8 get pods -o wide
   orchestr8 why POD                                why is it not running?
 
-`orchestr8 VERB --help` shows examples. kubectl works too, with the same kubeconfig.""",
+`orchestr8 VERB --help` shows examples. `orchestr8 kubectl ...` runs kubectl, with the same kubeconfig.""",
 )
 @click.version_option(__version__, prog_name="orchestr8")
 @with_cluster_options(hidden=True)
@@ -169,12 +175,20 @@ def run() -> NoReturn:
     os._exit(code)
 
 
+def _answer_shell() -> int:
+    from orchestr8.cli import shells
+
+    return shells.answer(main)
+
+
 def _code() -> int:
     guard_terminals()
     stdout = sys.stdout
     try:
         try:
-            code = main.main(prog_name="orchestr8", standalone_mode=False)
+            code = (
+                _answer_shell() if _COMPLETE in os.environ else main.main(prog_name="orchestr8", standalone_mode=False)
+            )
         except SystemExit as ended:
             if sys.stdout is not stdout:  # click exits by itself when the pipe is closed
                 return _PIPE_CLOSED

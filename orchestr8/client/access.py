@@ -62,6 +62,12 @@ def kubeconfig_paths(named: str | None) -> list[Path]:
     return [Path(part) for part in (named or "").split(":") if part] or [default_kubeconfig()]
 
 
+def context_names(paths: Iterable[Path]) -> list[str]:
+    """Return the names of all contexts in these kubeconfigs. Raises ConfigError."""
+    entries = [each for path in paths if path.is_file() for each in _read(path).get("contexts") or ()]
+    return sorted({str(each["name"]) for each in entries if isinstance(each, dict) and "name" in each})
+
+
 def load(paths: Iterable[Path] | None = None, context: str | None = None) -> Access:
     """Return the access that a context of these kubeconfigs describes. Raises ConfigError.
 

@@ -292,7 +292,7 @@ def recognize_document(source: str, document: dict[str, Any]) -> str:
     if kind == "Config" and version == "v1" and "clusters" in document:
         return f"this is a kubeconfig, it says where a cluster is: `--kubeconfig {source}` uses it"
     if version.startswith("kustomize.config.k8s.io/") or (kind is None and name.startswith("kustomization.")):
-        return f"this is a kustomization: `kubectl kustomize {folder} | orchestr8 apply -f -`"
+        return f"this is a kustomization: `orchestr8 kubectl kustomize {folder} | orchestr8 apply -f -`"
     if kind is not None:
         return ""
     if isinstance(document.get("services"), dict) and not version:

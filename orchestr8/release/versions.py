@@ -93,7 +93,7 @@ class Versions:
             if (current := self.current()) not in (None, version):
                 _link(self.folder / _PREVIOUS, str(current))
             _link(self.folder / _CURRENT, version)
-            _make_folder(self.command.parent)
+            make_open_folder(self.command.parent)
             _link(self.command, str(self.folder / _CURRENT / tree.COMMAND))
 
     def switch_back(self) -> str:
@@ -127,7 +127,7 @@ class Versions:
         if shutil.disk_usage(self.folder).free < needed_bytes:
             raise full
         try:
-            _make_folder(new)
+            make_open_folder(new)
             release.unpack(new)
             _sync(new, whole_file_system=True)
         except OSError as error:
@@ -140,7 +140,7 @@ class Versions:
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        _make_folder(self.folder)
+        make_open_folder(self.folder)
         # A lock on the folder itself could be held by every user who can read it.
         lock = os.open(self.folder / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
         try:
@@ -154,10 +154,10 @@ class Versions:
             os.close(lock)
 
 
-def _make_folder(folder: Path) -> None:
-    """Make what is missing of it, open to the masters' user whatever the umask."""
+def make_open_folder(folder: Path) -> None:
+    """Make what is missing of a folder, readable by every user whatever the umask."""
     if not folder.is_dir():
-        _make_folder(folder.parent)
+        make_open_folder(folder.parent)
         folder.mkdir(exist_ok=True)
         folder.chmod(0o755)
 

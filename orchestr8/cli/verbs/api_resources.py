@@ -11,6 +11,7 @@ import click
 
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
 
 Schema = dict[str, Any]
@@ -188,7 +189,7 @@ Examples:
   orchestr8 explain clustersettings.spec --recursive
 """
 )
-@click.argument("what", metavar="KIND[.FIELD...]")
+@click.argument("what", metavar="KIND[.FIELD...]", shell_complete=complete_names())
 @click.option("--recursive", is_flag=True, help="List the names of all fields below.")
 @click.option(
     "--api-version", metavar="GROUP/VERSION", help="Use this version of the kind; default: the preferred one."

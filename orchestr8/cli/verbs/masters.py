@@ -16,6 +16,7 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.hosts import MASTERS_PATH
 from orchestr8.cli.output import format_duration
+from orchestr8.cli.verbs.completion import complete_masters
 from orchestr8.names import with_port
 
 RPC_PORT = 7443
@@ -83,7 +84,7 @@ Examples:
   orchestr8 master remove m2 --force   although too few of the others are there just now
 """
 )
-@click.argument("name", metavar="NAME")
+@click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @click.option("--force", is_flag=True, help="Remove it even if the other masters have no quorum at the moment.")
 @with_cluster
 def remove(cluster: Cluster, name: str, force: bool) -> None:
@@ -95,7 +96,7 @@ def remove(cluster: Cluster, name: str, force: bool) -> None:
 
 
 @click.command(epilog="\b\nExample:\n  orchestr8 master promote m4\n")
-@click.argument("name", metavar="NAME")
+@click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @with_cluster
 def promote(cluster: Cluster, name: str) -> None:
     """Make a learner a voter, once it has caught up."""
@@ -103,7 +104,7 @@ def promote(cluster: Cluster, name: str) -> None:
 
 
 @click.command(epilog="\b\nExample:\n  orchestr8 master demote m3     it follows, and counts no more\n")
-@click.argument("name", metavar="NAME")
+@click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @click.option("--force", is_flag=True, help="Demote it even if the other voters have no quorum at the moment.")
 @with_cluster
 def demote(cluster: Cluster, name: str, force: bool) -> None:
@@ -117,7 +118,7 @@ Example (only when a master cannot say so itself; one that is restarted with ano
   orchestr8 master move m2 10.9.0.2
 """
 )
-@click.argument("name", metavar="NAME")
+@click.argument("name", metavar="NAME", shell_complete=complete_masters)
 @click.argument("address", metavar="HOST[:PORT]")
 @with_cluster
 def move(cluster: Cluster, name: str, address: str) -> None:

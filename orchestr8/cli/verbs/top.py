@@ -11,12 +11,17 @@ from orchestr8.api import quantity
 from orchestr8.api.status import document_has_finished
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error
 
 _SORTS = ("cpu", "memory", "name")
 METRICS = "/apis/metrics.k8s.io/v1beta1"
 _UNITS = (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10))
+
+
+def _complete_name(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
+    return complete_names(context.params.get("what") or "pods")(context, parameter, incomplete)
 
 
 @click.command(
@@ -28,7 +33,7 @@ Examples:
 """
 )
 @click.argument("what", type=click.Choice(("nodes", "node", "no", "pods", "pod", "po")), metavar="nodes | pods")
-@click.argument("name", required=False)
+@click.argument("name", required=False, shell_complete=_complete_name)
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include pods of all namespaces.")
 @click.option("-l", "--selector", metavar="LABELS", help="Select by label: app=web.")
 @click.option("--containers", is_flag=True, help="Show a line for each container.")

@@ -1,43 +1,144 @@
-"""Test what the shell offers while people type."""
+"""Test what the shell offers while people type, also in the real bash, zsh and fish."""
 
 from __future__ import annotations
 
+import os
+import pty
+import re
+import select
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
-from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
+from orchestr8.cli import shells, terminal_files
 from orchestr8.cli.main import main
+from orchestr8.cli.verbs import completion
+from tests.unit.cli.conftest import write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
+
+
+BIN = Path(sys.executable).parent
+SILENCE_SECONDS = 120
+
+
+@pytest.fixture
+def environment(cli, api, monkeypatch):
+    monkeypatch.setenv("KUBECONFIG", str(cli.kubeconfig))
+    monkeypatch.setenv("HOME", str(cli.home))
+    monkeypatch.setenv("PATH", f"{BIN}:/usr/bin:/bin")
+    other = PODS.replace("default", "other")
+    for path, name in ((PODS, "web-1"), (PODS, "web-2"), (other, "web-3"), (PODS, "x:y:1"), (PODS, "web-$(id)")):
+        api.put(
+            f"{path}/{name}", {"kind": "Pod", "metadata": {"name": name}, "spec": {"containers": [{"name": "app"}]}}
+        )
+    api.put("/api/v1/namespaces/other", {"kind": "Namespace", "metadata": {"name": "other"}})
+    api.put("/api/v1/nodes/w1", {"kind": "Node", "metadata": {"name": "w1"}})
+    return {name: os.environ[name] for name in ("KUBECONFIG", "HOME", "PATH")}
 
 
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
-        ("ro", {"rollout"}),
+        ("rol", {"rollout"}),
         ("rollout hi", {"history"}),
         ("get --show-l", {"--show-labels"}),
         ("get deploy", {"deployments"}),
-        ("get pods ", {"web-1", "web-2"}),
-        ("get pods web-1 ", {"web-2"}),
-        ("delete pod/", {"pod/web-1", "pod/web-2"}),
+        ("explain deploy", {"deployments"}),
+        ("get pods w", {"web-1", "web-2"}),
+        ("get pods web-1 w", {"web-2"}),
+        ("delete pod/w", {"pod/web-1", "pod/web-2"}),
         ("logs web-", {"web-1", "web-2"}),
         ("logs -n other web-", {"web-3"}),
+        ("logs web-1 ", {"app"}),
+        ("exec web-1 -c ", {"app"}),
         ("exec -it pod/web-2", {"pod/web-2"}),
+        ("top nodes ", {"w1"}),
+        ("volume move data --to ", {"w1"}),
+        ("-n o", {"other"}),
+        ("get pods --context ", {"orchestr8"}),
+        ("kubectl config get-con", {"get-contexts"}),
         ("get nonsense ", set()),
+        ("config vie", set()),
         ("--context nowhere get po", set()),
     ],
 )
-def test_verbs_options_kinds_and_names(cli, api, monkeypatch, typed, offered):
-    monkeypatch.setenv("KUBECONFIG", str(cli.kubeconfig))
-    monkeypatch.setenv("HOME", str(cli.home))
-    for path, name in ((PODS, "web-1"), (PODS, "web-2"), (PODS.replace("default", "other"), "web-3")):
-        api.put(f"{path}/{name}", {"kind": "Pod", "metadata": {"name": name}})
+def test_verbs_options_kinds_and_names(environment, typed, offered):
     *before, incomplete = typed.split(" ")
-    completions = ShellComplete(main, {}, "orchestr8", "_ORCHESTR8_COMPLETE").get_completions(before, incomplete)
-    assert {item.value for item in completions} == offered
+    shell = shells.SHELLS["zsh"](main, {}, completion.PROGRAM, completion.VARIABLE)
+    assert {item.value for item in shell.get_completions(before, incomplete)} == offered
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_each_shell_gets_its_script(shell):
     assert f"_ORCHESTR8_COMPLETE={shell}_complete" in CliRunner().invoke(main, ["completion", shell]).stdout
+
+
+# what is typed before Tab -> the last word after it
+TABS = {
+    "rollo": "rollout",
+    "logs -n other w": "web-3",
+    "get pods --namespace=other w": "web-3",
+    "get pods --namespace=ot": "--namespace=other",
+    "get pods x:y": "x:y:1",
+    "apply -f mani": "manifest.yaml",
+}
+
+
+def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> list[str]:
+    """Type each line of TABS and a Tab at the shell's terminal; the shell then prints the line and does not run it."""
+    ours, theirs = pty.openpty()
+    terminal = {"stdin": theirs, "stdout": theirs, "stderr": theirs}
+    with subprocess.Popen(
+        ["setsid", "--ctty", *shell], env=environment, cwd=environment["HOME"], **terminal
+    ) as process:
+
+        def answer(keys: str) -> str:
+            os.write(ours, keys.encode())
+            shown = ""
+            while not (found := re.search(r"<(.*)>\r\n(?s:.*)ready%", shown)):
+                assert select.select([ours], [], [], SILENCE_SECONDS)[0], shown
+                shown += os.read(ours, 4096).decode()
+            return found[1].split()[-1]
+
+        try:
+            answer(f"{set_up}; PS1=rea''dy%%; say() {{ printf '\\74%s\\76\\n' \"$*\"; }}; say yes\n")
+            return [answer(f"orchestr8 {typed}\t\x01say \n") for typed in TABS]
+        finally:
+            process.kill()
+            os.close(ours)
+            os.close(theirs)
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell, tmp_path):
+    share = tmp_path / "share"
+    (share / terminal_files.SCRIPTS[shell]).parent.mkdir(parents=True)
+    (share / terminal_files.SCRIPTS[shell]).write_text(completion.script(main, shell))
+    (tmp_path / "manifest.yaml").touch()
+    environment |= {"XDG_DATA_DIRS": str(share), "TERM": "dumb"}
+    if shell == "bash":
+        words = after_tab(["bash", "--norc"], ". /usr/share/bash-completion/bash_completion", environment)
+    elif shell == "zsh":
+        set_up = f"fpath+=({share}/zsh/site-functions); autoload compinit; compinit -u -D; bindkey -e"
+        words = after_tab(["zsh", "--no-rcs"], set_up, environment)
+    else:
+        script = "; ".join(f"complete --do-complete 'orchestr8 {typed}'" for typed in TABS)
+        shown = subprocess.check_output(["fish", "-c", script], env=environment, cwd=tmp_path, text=True)
+        words = [line.partition("\t")[0] for line in shown.splitlines()]
+    assert words == list(TABS.values())
+
+
+def test_a_cluster_that_does_not_answer_does_not_hold_the_shell(tmp_path):
+    asked = {completion.VARIABLE: "bash_complete", "COMP_WORDS": "orchestr8 logs ", "COMP_CWORD": "2"}
+    program = "from orchestr8.cli import http, main, shells; http.CONNECT_SECONDS = None; shells._ANSWER_SECONDS = 1"
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        kubeconfig = write_kubeconfig(tmp_path / "config", [f"https://127.0.0.1:{silent.getsockname()[1]}"])
+        environment = {**asked, "KUBECONFIG": str(kubeconfig), "HOME": str(tmp_path)}
+        command = [sys.executable, "-c", f"{program}; main.run()"]
+        done = subprocess.run(command, env=environment, capture_output=True, timeout=SILENCE_SECONDS, check=True)
+    assert (done.stdout, done.stderr) == (b"", b"")

@@ -36,6 +36,7 @@ LINES = {
     "explain": "explain pod.spec",
     "diff": "diff -f {home}/pod.yaml",
     "completion": "completion bash",
+    "kubectl": "kubectl --help",
     "replace": "replace -f {home}/pod.yaml",
     "api-resources": "api-resources",
     "api-versions": "api-versions",

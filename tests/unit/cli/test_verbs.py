@@ -65,10 +65,10 @@ def test_a_verb_that_is_not_there_gets_the_nearest():
 
 
 @pytest.mark.parametrize(("words", "verb"), [("config view", "config"), ("auth reconcile -f x", "auth reconcile")])
-def test_a_verb_that_only_kubectl_has_says_so_and_where_to_get_it(words, verb):
+def test_a_verb_that_only_kubectl_has_says_how_to_run_it(words, verb):
     result = CliRunner().invoke(main, words.split())
     assert result.exit_code == 2
-    assert f"`kubectl {verb}`" in result.output and "https://kubernetes.io/docs/tasks/tools/" in result.output
+    assert f"`orchestr8 kubectl {verb}`" in result.output
 
 
 def test_every_verb_of_kubectl_is_there_or_named():

@@ -1,0 +1,83 @@
+"""Run the kubectl that the release holds, or else the one on the PATH, for `orchestr8 kubectl`."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+
+import click
+from click.core import ParameterSource
+from click.shell_completion import CompletionItem
+
+from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.release import tree
+
+_OPTIONS = {"namespace": "--namespace", "context": "--context", "kubeconfig": "--kubeconfig", "user": "--as"}
+_NO_FILES = 4  # cobra's ShellCompDirectiveNoFileComp
+
+
+class _Verbatim(click.Command):
+    """Leave every word to kubectl, also ``--``; only a lone --help is answered here."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if args in (["--help"], ["-h"]):
+            return super().parse_args(ctx, args)
+        ctx.params["words"] = [*_options_before(ctx.find_root()), *args]
+        return []
+
+    def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
+        return ["ARGUMENT..."]
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        program = _program()
+        if program is None:
+            return []
+        asked = [program, "__complete", *ctx.params.get("words", ()), incomplete]
+        done = subprocess.run(asked, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        *lines, directive = done.stdout.splitlines() or [""]
+        if not lines and directive[1:].isdigit() and not int(directive[1:]) & _NO_FILES:
+            return [CompletionItem(incomplete, type="file")]
+        return [CompletionItem(line.partition("\t")[0]) for line in lines if line.startswith(incomplete)]
+
+
+@click.command(
+    cls=_Verbatim,
+    epilog="""\b
+Examples:
+  orchestr8 kubectl get pods -o go-template='{{len .items}}'
+  orchestr8 kubectl config get-contexts
+  orchestr8 kubectl help                          kubectl's own help
+  alias kubectl='orchestr8 kubectl'
+""",
+)
+def kubectl(words: list[str]) -> None:
+    """Run kubectl, with the same kubeconfig.
+
+    The one file and the .deb hold Kubernetes' own kubectl. Installed by pip, orchestr8 runs the one on the PATH.
+    """
+    program = _program()
+    if program is None:
+        raise Failure(
+            "this orchestr8 was installed by pip, which brings no kubectl, and there is none on the PATH",
+            "use the one file or the .deb of orchestr8, which hold it, or see https://kubernetes.io/docs/tasks/tools/",
+            NOT_FOUND,
+        )
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, which kubectl would inherit
+    try:
+        os.execv(program, [program, *words])
+    except OSError as error:
+        raise Failure(f"{program}: {error.strerror}") from error
+
+
+def _program() -> str | None:
+    release = tree.running_tree()
+    return str(release / tree.KUBECTL) if release else shutil.which("kubectl")
+
+
+def _options_before(root: click.Context) -> list[str]:
+    """Return for kubectl what stood before the verb, as in `orchestr8 -n shop kubectl get pods`."""
+    typed = [name for name in _OPTIONS if root.get_parameter_source(name) is ParameterSource.COMMANDLINE]
+    groups = root.params.get("groups") or ()
+    return [*(f"{_OPTIONS[name]}={root.params[name]}" for name in typed), *(f"--as-group={each}" for each in groups)]

@@ -1,0 +1,33 @@
+"""The exit codes are those of the reference, for every error and wherever a verb names one."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from orchestr8 import errors
+from orchestr8.cli.failures import EXIT_CODES, failure
+from orchestr8.release.manifest import BadRelease
+from tests.dead_names import ROOT
+
+
+def test_the_reference_shows_the_table():
+    section = (ROOT / "docs/reference/command-line.md").read_text().partition("## Exit codes")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| (\d+) \| (.+) \|$", section, re.MULTILINE)
+    assert {int(code): text.replace("\\|", "|") for code, text in rows} == EXIT_CODES
+
+
+def test_no_verb_ends_with_a_number_that_is_not_in_it():
+    sources = "".join(path.read_text() for path in (ROOT / "orchestr8/cli").rglob("*.py"))
+    named = {int(code) for code in re.findall(r"(?:exit_code=|SystemExit\(|\.exit\()(\d+)", sources)}
+    named |= {failure(kind("x")).exit_code for kind in errors.BY_CODE.values()}
+    assert named - set(EXIT_CODES) == set()
+
+
+@pytest.mark.parametrize(
+    ("kind", "code"),
+    [(errors.NoQuorum, 6), (errors.OlderMasters, 6), (errors.Superseded, 5), (BadRelease, 9), (errors.StorageFull, 1)],
+)
+def test_an_error_ends_like_those_that_it_is_a_case_of(kind, code):
+    assert failure(kind("x")).exit_code == code

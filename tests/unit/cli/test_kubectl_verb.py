@@ -1,0 +1,25 @@
+"""Outside a release, `orchestr8 kubectl` becomes the kubectl on the PATH."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+
+def run(path: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "orchestr8", *words]
+    return subprocess.run(command, env={"PATH": str(path), "KUBECONFIG": "/k"}, capture_output=True, text=True)
+
+
+def test_every_word_and_the_exit_code_pass(tmp_path):
+    (tmp_path / "kubectl").write_text("#!/bin/sh\nprintf '%s\\n' \"$@\"\nexit 42\n")
+    (tmp_path / "kubectl").chmod(0o755)
+    words = ["exec", "-o=json", "--help", "a b", "--", "sh", "--", "-n"]
+    done = run(tmp_path, "-n", "shop", "kubectl", *words)
+    assert (done.returncode, done.stdout.splitlines()) == (42, ["--namespace=shop", *words])
+
+
+def test_without_one_it_says_where_one_is(tmp_path):
+    done = run(tmp_path, "kubectl", "get", "pods")
+    assert done.returncode == 3 and "none on the PATH" in done.stderr and "the one file" in done.stderr

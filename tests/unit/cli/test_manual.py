@@ -1,0 +1,70 @@
+"""Every command has a manual page that the real mandoc and man take, and that says what its --help says."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import click
+import pytest
+
+from orchestr8.cli import manual, terminal_files
+from orchestr8.cli.failures import EXIT_CODES
+from orchestr8.cli.main import VERBS, main
+
+
+def place(share: Path) -> list[Path]:
+    with click.Context(main):
+        return terminal_files.place(share)
+
+
+@pytest.fixture(scope="module")
+def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    place(folder := tmp_path_factory.mktemp("share"))
+    return folder
+
+
+def shown(*command: str | Path) -> str:
+    """Return a page as a reader sees it, with one space between its words."""
+    done = subprocess.run(command, env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8"}, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
+    return " ".join(re.sub(r".\x08", "", done.stdout).split())
+
+
+def test_mandoc_finds_nothing_wrong_with_any_page(share):
+    pages = sorted((share / terminal_files.PAGES).iterdir())
+    assert {f"orchestr8-{verb}.1" for verb in VERBS} < {page.name for page in pages}
+    assert shown("mandoc", "-T", "lint", "-W", "warning", *pages) == ""
+    assert [page.name for page in pages if str(Path.home()) + "/" in page.read_text()] == []
+
+
+@pytest.mark.parametrize("verb", ["get", "rollout undo"])
+def test_man_shows_the_options_and_examples_of_help(share, cli, verb):
+    page = shown("man", "--warnings", "-M", share / "man", "orchestr8-" + verb.replace(" ", "-"))
+    helped, _, examples = cli.ok(f"{verb} --help").partition("Example")
+    options = re.findall(r"^  (-\S.*?)(?:  |$)", helped, re.MULTILINE)
+    assert len(options) > 5
+    assert [line for line in (*options, *examples.splitlines()[1:]) if " ".join(line.split()) not in page] == []
+
+
+def test_the_first_page_has_every_verb_and_exit_code(share):
+    page = shown("man", "--warnings", "-M", share / "man", "orchestr8")
+    assert [verb for verb in VERBS if f"orchestr8-{verb}(1)" not in page] == []
+    assert [code for code, text in EXIT_CODES.items() if f"{code} {text.replace('`', '')}" not in page] == []
+
+
+def test_text_stays_text(tmp_path):
+    odd = ".so /etc/passwd 'a' \"b\" \\fB ~ ^ - é"
+    (tmp_path / "page").write_text(manual.pages(click.Command("x", help=odd, epilog=f"\b\n{odd}"))["orchestr8.1"])
+    assert shown("mandoc", "-T", "utf8", tmp_path / "page").count(odd) == 3
+
+
+def test_a_new_version_replaces_the_files_and_those_of_others_stay(tmp_path):
+    (pages := tmp_path / terminal_files.PAGES).mkdir(parents=True)
+    (pages / "orchestr8-gone.1").write_text(manual.FIRST_LINE)
+    (pages / "orchestr8-plugin.1").write_text(".TH somebody else's")
+    placed = place(tmp_path)
+    assert sorted(terminal_files.remove(tmp_path)) == sorted(placed)
+    assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == ["orchestr8-plugin.1"]
