@@ -16,7 +16,7 @@ from distribution import bundled, downloads
 from distribution.bundled import Bundle, Component
 from distribution.workshop import SOURCE, Cache, run
 from orchestr8.release import file, tree
-from orchestr8.release.archive import Archive, Entry, join_parts, pack_part
+from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture
 
@@ -33,7 +33,7 @@ class Parts:
     """Hold all of a release that does not depend on its version and key."""
 
     architecture: str
-    archives: list[Archive]
+    archives: list[Tarball]
     components: list[Component]
 
 
@@ -152,6 +152,6 @@ def _keep(folder: Path, bundle: Bundle) -> None:
     (folder / "part.json").write_text(json.dumps([part.tree_bytes, bundle.components]))
 
 
-def _kept(folder: Path) -> tuple[Archive, list[Component]]:
+def _kept(folder: Path) -> tuple[Tarball, list[Component]]:
     tree_bytes, components = json.loads((folder / "part.json").read_text())
-    return Archive((folder / "part.gz").read_bytes(), tree_bytes), [Component(*each) for each in components]
+    return Tarball((folder / "part.gz").read_bytes(), tree_bytes), [Component(*each) for each in components]

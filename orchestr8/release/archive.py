@@ -30,14 +30,14 @@ class Entry(NamedTuple):
     executable: bool = False
 
 
-class Archive(NamedTuple):
+class Tarball(NamedTuple):
     """Hold a tar.gz, or a part of one, and the size of the files in it."""
 
     content: bytes
     tree_bytes: int
 
 
-def pack_part(files: Mapping[str, Entry]) -> Archive:
+def pack_part(files: Mapping[str, Entry]) -> Tarball:
     """Return a part of an archive. The same files give the same bytes."""
     out = io.BytesIO()
     with gzip.GzipFile(fileobj=out, mode="wb", compresslevel=_LEVEL, mtime=0) as packed:
@@ -46,16 +46,16 @@ def pack_part(files: Mapping[str, Entry]) -> Archive:
             member.size, member.mode = len(entry.content), _mode(entry.executable)
             packed.write(member.tobuf(tarfile.GNU_FORMAT))
             packed.write(entry.content + bytes(-member.size % tarfile.BLOCKSIZE))
-    return Archive(out.getvalue(), sum(len(entry.content) for entry in files.values()))
+    return Tarball(out.getvalue(), sum(len(entry.content) for entry in files.values()))
 
 
-def join_parts(parts: Iterable[Archive]) -> Archive:
+def join_parts(parts: Iterable[Tarball]) -> Tarball:
     """Return the whole archive of these parts, of which no two may hold the same name."""
-    whole = [*parts, Archive(gzip.compress(_END, mtime=0), 0)]
-    return Archive(b"".join(part.content for part in whole), sum(part.tree_bytes for part in whole))
+    whole = [*parts, Tarball(gzip.compress(_END, mtime=0), 0)]
+    return Tarball(b"".join(part.content for part in whole), sum(part.tree_bytes for part in whole))
 
 
-def unpack(archive: Archive, folder: Path) -> None:
+def unpack(archive: Tarball, folder: Path) -> None:
     """Unpack into an empty folder, readable by everybody whatever the umask. Raises BadRelease and OSError."""
     room_bytes = archive.tree_bytes
     folders = {folder}

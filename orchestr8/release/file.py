@@ -23,9 +23,9 @@ from typing import BinaryIO
 import msgspec
 
 from orchestr8.release import archive, tree
-from orchestr8.release.archive import Archive
+from orchestr8.release.archive import Tarball
 from orchestr8.release.keys import HOST_KEYS, SigningKey, is_signed, key_id
-from orchestr8.release.manifest import MAX_ARCHIVE_BYTES, MAX_STUB_BYTES, BadRelease, Manifest
+from orchestr8.release.manifest import MAX_ARCHIVE_BYTES, MAX_STUB_BYTES, BadRelease, ReleaseManifest
 
 MAX_HEAD_BYTES = 4096
 MAX_FILE_BYTES = MAX_HEAD_BYTES + MAX_STUB_BYTES + MAX_ARCHIVE_BYTES
@@ -40,23 +40,23 @@ _CHUNK_BYTES = 1024 * 1024
 class Release:
     """Hold a whole file that has been verified. It is in memory, where nobody can change it before it is unpacked."""
 
-    manifest: Manifest
+    manifest: ReleaseManifest
     content: bytes
 
     def unpack(self, folder: Path) -> None:
         """Unpack the tree into an empty folder, with the file itself in it. Raises BadRelease and OSError."""
-        archive.unpack(Archive(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
+        archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
         (folder / tree.FILE).write_bytes(self.content)
         (folder / tree.FILE).chmod(0o755)
 
 
-def read_manifest(path: Path) -> Manifest:
+def read_manifest(path: Path) -> ReleaseManifest:
     """Return what the file says of itself, unverified. Raises BadRelease and OSError."""
     with path.open("rb") as file:
         return _manifest(_head(file, str(path)), str(path))
 
 
-def verify(file: BinaryIO, keys: Sequence[bytes], name: str) -> Manifest:
+def verify(file: BinaryIO, keys: Sequence[bytes], name: str) -> ReleaseManifest:
     """Return the manifest if one of the keys has signed it and every byte of the file is as it says.
 
     The file is read in pieces, from its beginning; ``name`` is for messages. Raises BadRelease and OSError.
@@ -84,8 +84,8 @@ def load(path: Path, keys: Sequence[bytes]) -> Release:
 
 
 def write(
-    path: Path, packed: Archive, key: SigningKey, *, version: str, commit: str, architecture: str, upgrades_from: str
-) -> Manifest:
+    path: Path, packed: Tarball, key: SigningKey, *, version: str, commit: str, architecture: str, upgrades_from: str
+) -> ReleaseManifest:
     """Write the signed file of a tree. The same arguments give the same bytes."""
     archive_sha256 = hashlib.sha256(packed.content).hexdigest()
     template = Path(__file__).with_name("stub.sh").read_text()
@@ -97,7 +97,7 @@ def write(
         "FIRST_LINE": str(_HEAD_LINES + template.count("\n") + 1),
     }
     stub = re.sub(r"@([A-Z0-9_]+)@", lambda found: values[found[1]], template).encode()
-    manifest = Manifest(
+    manifest = ReleaseManifest(
         version=version,
         commit=commit,
         architecture=architecture,
@@ -125,9 +125,9 @@ def _head(file: BinaryIO, name: str) -> re.Match[bytes]:
     raise BadRelease(f"{name} is no release of orchestr8: take the executable file `orchestr8`, not the .deb or wheel")
 
 
-def _manifest(head: re.Match[bytes], name: str) -> Manifest:
+def _manifest(head: re.Match[bytes], name: str) -> ReleaseManifest:
     try:
-        return msgspec.json.decode(head[2], type=Manifest)
+        return msgspec.json.decode(head[2], type=ReleaseManifest)
     except (ValueError, msgspec.DecodeError, RecursionError) as error:
         raise BadRelease(f"the manifest of {name} cannot be used ({error}): copy or download it again") from error
 

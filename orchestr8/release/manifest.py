@@ -25,7 +25,7 @@ class BadRelease(Invalid):
     """Raised for a file that is no release, is damaged, is not signed by a trusted key, or is not for this host."""
 
 
-class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
     """Hold what a release says of itself, under its signature. Fields that later releases add are ignored."""
 
     version: _Version
@@ -39,6 +39,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     tree_bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_TREE_BYTES)]  # of all files in the archive
 
 
+Manifest = ReleaseManifest
+
+
 def version_order(version: str) -> tuple[int, ...]:
     """Return what versions are sorted by. Builds that differ only after the ``+`` are equal; no version is lowest."""
     numbers = re.match(r"v?([0-9]{1,20}(?:\.[0-9]{1,20})*)", version)
@@ -49,7 +52,7 @@ def own_architecture() -> str:
     return platform.machine()
 
 
-def check_architecture(manifest: Manifest, architecture: str) -> None:
+def check_architecture(manifest: ReleaseManifest, architecture: str) -> None:
     """Raise BadRelease unless the release runs on hosts of this architecture."""
     if manifest.architecture != architecture:
         raise BadRelease(

@@ -13,7 +13,7 @@ import pytest
 
 from orchestr8.errors import ConfigError
 from orchestr8.release import archive, file, keys, tree
-from orchestr8.release.archive import Archive, Entry, join_parts, pack_part
+from orchestr8.release.archive import Entry, Tarball, join_parts, pack_part
 from orchestr8.release.manifest import BadRelease, version_order
 from tests.fakes.releases import KEY, TRUSTED, small_release
 
@@ -69,14 +69,14 @@ def test_versions_sort_by_their_numbers():
     assert all(version_order(a) < version_order(b) for a, b in itertools.pairwise(ordered))
 
 
-def _archive_of(*members: tuple[str, bytes]) -> Archive:
+def _archive_of(*members: tuple[str, bytes]) -> Tarball:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
         for name, kind in members:
             member = tarfile.TarInfo(name)
             member.type, member.linkname, member.mode = kind, "..", 0o6777
             tar.addfile(member)
-    return Archive(gzip.compress(out.getvalue()), 0)
+    return Tarball(gzip.compress(out.getvalue()), 0)
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def _archive_of(*members: tuple[str, bytes]) -> Archive:
         _archive_of(("a", tarfile.REGTYPE), ("a/b", tarfile.REGTYPE)),
         _archive_of(*((name, tarfile.REGTYPE) for name in "abcd")),
         join_parts([pack_part({"a": Entry(bytes(1000))})])._replace(tree_bytes=999),
-        Archive(b"no gzip", 0),
+        Tarball(b"no gzip", 0),
     ],
 )
 def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, monkeypatch):
