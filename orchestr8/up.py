@@ -18,8 +18,9 @@ from orchestr8.config import UP_FILE, MasterSection, MasterSettings, WorkerSetti
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.master.main import run_master
-from orchestr8.pki import ca, certificates, files, kubeconfig
+from orchestr8.pki import authorities, ca, certificates, files, kubeconfig, revocations
 from orchestr8.pki.kubeconfig import MergedKubeconfig
+from orchestr8.pki.trust import Trust
 from orchestr8.supervise import Lifetime
 from orchestr8.worker.main import run_worker
 from orchestr8.worker.network import host_address
@@ -94,28 +95,33 @@ def prepare(
 ) -> MergedKubeconfig:
     """Make the CA and the worker's identity if they are missing, and write what other verbs on this host read."""
     master_pki, worker_pki = Path(master.master.data_dir) / "pki", Path(worker.worker.data_dir) / "pki"
-    authority = files.load_authority(master_pki)
-    if authority is None:
-        authority = ca.create(now)
-        files.save_authority(master_pki, authority)
+    own = authorities.load(master_pki)
+    if own is None:
+        own = authorities.Authorities(ca.create(now))
+        files.save_authority(master_pki, own.current)
+    trust = Trust(own, revocations.load(master_pki))
     identity = files.load_identity(worker_pki)
-    if identity is None or identity.ca_pem != authority.certificate_pem:
+    if (
+        identity is None
+        or identity.ca_pem != own.bundle_pem
+        or trust.is_revoked(certificates.as_peer(identity.certificate_pem))
+    ):
         key = ca.new_key()
         subject = certificates.node(worker.worker.name)
-        certificate_pem = certificates.issue(authority, key.public_key(), subject, now)
-        files.save_identity(
-            worker_pki, files.TlsIdentity(authority.certificate_pem, certificate_pem, ca.key_to_pem(key))
-        )
+        certificate_pem = certificates.issue(own.signer, key.public_key(), subject, trust.issue_time(subject.name, now))
+        files.save_identity(worker_pki, files.TlsIdentity(own.bundle_pem, certificate_pem, ca.key_to_pem(key)))
     _save_settings(master)
-    document = kubeconfig.document(authority, certificates.admin(), kubeconfig.local_servers(master), now)
+    admin, servers = certificates.admin(), kubeconfig.local_servers(master)
+    issued_at = trust.issue_time(admin.name, now)
+    document = kubeconfig.document(own.signer, admin, servers, issued_at, trusted_pem=own.bundle_pem)
     try:
-        return kubeconfig.merge_into_file(kubeconfig_path, document, switch=False)
+        return kubeconfig.merge_into_file(kubeconfig_path, document, switch=False, lineage=own.lineage)
     except (ConfigError, OSError) as error:
         fallback = Path(master.master.data_dir) / "kubeconfig"
         get_logger().warning(
             "kubeconfig not changed", path=str(kubeconfig_path), reason=str(error), instead=str(fallback)
         )
-        return kubeconfig.merge_into_file(fallback, document)
+        return kubeconfig.merge_into_file(fallback, document, lineage=own.lineage)
 
 
 def _save_settings(master: MasterSettings) -> None:

@@ -31,8 +31,8 @@ _RECORD_BYTES_MAX = limits.LOG_ENTRY_BYTES
 class Header(msgspec.Struct, frozen=True, kw_only=True):
     """Describe a backup.
 
-    ``cluster`` is the hash of the CA's public key, as in join tokens; ``reason`` is daily, by hand, before restore and
-    so on; ``build`` identifies the program that made it, "" in old files.
+    ``cluster`` is the hash of the CA's public key, as in join tokens of that time; ``reason`` is daily, by hand,
+    before restore and so on; ``build`` identifies the program that made it, "" in old files.
     """
 
     cluster: str
@@ -51,7 +51,7 @@ class Contents(msgspec.Struct, frozen=True, kw_only=True):
     """Hold what a new cluster needs besides the objects.
 
     ``members`` maps the masters of then to host:port, in their ``epoch``; ``network`` is the [network] section of their
-    settings.
+    settings. ``authorities`` (pki/authorities.py) is there once the CA was rotated.
     """
 
     ca_pem: bytes
@@ -59,6 +59,7 @@ class Contents(msgspec.Struct, frozen=True, kw_only=True):
     members: dict[str, str]
     network: dict[str, str]
     epoch: int = 0
+    authorities: bytes = b""
 
 
 class Verified(msgspec.Struct, frozen=True, kw_only=True):

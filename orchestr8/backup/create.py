@@ -18,7 +18,8 @@ from orchestr8.backup.archive import Contents, Header
 from orchestr8.backup.folder import BackupFolder
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.backup.recovery_keys import RecoveryKey
-from orchestr8.pki import ca
+from orchestr8.pki import authorities
+from orchestr8.pki.authorities import Authorities
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
 
@@ -27,7 +28,7 @@ _SECOND = dt.timedelta(seconds=1)
 
 def create_backup(
     location: BackupLocation,
-    authority: ca.Authority,
+    own: Authorities,
     me: str,
     dump: StateDump,
     *,
@@ -42,7 +43,7 @@ def create_backup(
     """Write the file, and delete the oldest ones beyond ``place.settings.keep`` except ``spare``. Raise OSError."""
     backup_folder = BackupFolder(location.folder)
     header = Header(
-        cluster=ca.spki_sha256(authority.certificate_pem),
+        cluster=own.server.fingerprint,
         master=me,
         revision=dump.revision,
         made_at=now.replace(microsecond=0),
@@ -56,8 +57,9 @@ def create_backup(
     while folder.name_of(header) in existing:
         header = msgspec.structs.replace(header, made_at=header.made_at + _SECOND)
     contents = Contents(
-        ca_pem=authority.certificate_pem,
-        ca_key_pem=authority.key_pem,
+        ca_pem=own.server.certificate_pem,
+        ca_key_pem=own.server.key_pem,
+        authorities=authorities.encode(own) if own.generation else b"",
         members=members,
         epoch=epoch,
         network={name: str(value) for name, value in msgspec.structs.asdict(location.network).items()},
@@ -75,7 +77,7 @@ def create_backup(
 
 def create_backup_of_stopped_master(
     location: BackupLocation,
-    authority: ca.Authority,
+    own: Authorities,
     me: str,
     state: State,
     *,
@@ -93,7 +95,7 @@ def create_backup_of_stopped_master(
     dump = StateDump(state.revision, state.dump_for_backup())
     return create_backup(
         location,
-        authority,
+        own,
         me,
         dump,
         members=members,

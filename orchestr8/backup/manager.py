@@ -29,6 +29,7 @@ from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error, Unavailab
 from orchestr8.logs import get_logger
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
+from orchestr8.pki.trust import Trust
 from orchestr8.problems import Problem
 from orchestr8.store.snapshot import StateDump
 
@@ -121,7 +122,7 @@ class BackupManager:
         self,
         store: BackupStore,
         location: BackupLocation,
-        authority: ca.Authority,
+        trust: Trust,
         me: str,
         *,
         clock: Clock,
@@ -131,18 +132,22 @@ class BackupManager:
         self.me = me
         self.store = store
         self.folder = BackupFolder(location.folder)
-        self.cluster = ca.spki_sha256(authority.certificate_pem)
         self.key_sync = RecoveryKeySync(store, location.pki, me, clock=clock, names=names, chance=chance)
         self.status = BackupStatus(
             master=me, enabled=location.settings.enabled, folder=str(location.folder), since=clock.now()
         )
         self._location = location
-        self._authority = authority
+        self._trust = trust
         self._clock = clock
         self._random = chance
         self._one_at_a_time = trio.Lock()
         self._updates = trio.Lock()
         self._made = trio.Event()
+
+    @property
+    def clusters(self) -> list[str]:
+        """Return the fingerprints by which backups name this cluster: one for each of its CAs, the first one first."""
+        return [ca.spki_sha256(each) for each in self._trust.authorities.lineage]
 
     # -- requests -------------------------------------------------------------------------------------
 
@@ -216,7 +221,7 @@ class BackupManager:
             if self._location.settings.enabled:
                 nursery.start_soon(self._keep_schedule)
                 for address in self._location.settings.targets:
-                    where = f"{self.cluster[:16]}/{self.me}"
+                    where = f"{self.clusters[0][:16]}/{self.me}"
                     nursery.start_soon(
                         keep_copies,
                         address,
@@ -244,6 +249,8 @@ class BackupManager:
         newest = (header.made_at, header.build) if header is not None else None
         build = await trio.to_thread.run_sync(create.program_build)
         reason = schedule.reason(now, newest, settings.hour, self.me, build)
+        if not reason and header is not None and header.cluster != self._trust.authorities.server.fingerprint:
+            reason = schedule.NEW_CA
         if reason:
             await self.create(reason)
         elif schedule.verify_due(now, report.newest_at, report.verified.at if report.verified is not None else None):
@@ -256,7 +263,7 @@ class BackupManager:
         make_it = functools.partial(
             create_backup,
             self._location,
-            self._authority,
+            self._trust.authorities,
             self.me,
             StateDump(dump.revision, self.folder.check_free_space(dump.chunks)),
             members=self.members(),

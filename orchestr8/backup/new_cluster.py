@@ -21,7 +21,7 @@ from orchestr8.backup import archive, recovery_keys
 from orchestr8.backup.archive import Verified
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.pki import ca, files
+from orchestr8.pki import authorities, ca, files
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.raft.files.disk import FolderDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
@@ -116,6 +116,8 @@ def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], chance:
     shutil.rmtree(new, ignore_errors=True)
     sealing = [each for each in keys if each.id == verified.header.key_id]
     files.save_authority(new / _PKI, ca.load(verified.contents.ca_pem, verified.contents.ca_key_pem))
+    if verified.contents.authorities:
+        authorities.save(new / _PKI, authorities.decode(verified.contents.authorities))
     recovery_keys.save(new / _PKI, [*sealing, *keys])
     encryption = EncryptionKeys(new / _PKI, chance)
     encryption.ensure_generation(FIRST)

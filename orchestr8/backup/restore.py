@@ -59,13 +59,13 @@ async def restore(
     path: Path,
     keys: Sequence[RecoveryKey],
     *,
-    cluster: str,
+    clusters: Sequence[str],
     check_masters: Callable[[], Awaitable[None]],
     before: Callable[[], Awaitable[BackupEntry]],
     names: NameGenerator,
     tell: ReportStep,
 ) -> RestoreResult:
-    """Restore the backup in ``path``.
+    """Restore the backup in ``path``. ``clusters`` are the fingerprints of all CAs that this cluster has had.
 
     Raise CorruptState, BadRequest (the key), Conflict (another cluster's backup; a master that is too old; an
     interruption), Unavailable or LimitExceeded: then nothing was changed. OutcomeUnknown means that the swap was sent
@@ -73,9 +73,9 @@ async def restore(
     """
     await tell(RestoreStep(doing="reading the backup to its end"))
     verified = await trio.to_thread.run_sync(archive.verify, path, keys)
-    if verified.header.cluster != cluster:
+    if verified.header.cluster not in clusters:
         raise Conflict(
-            f"this backup is of another cluster ({verified.header.cluster[:16]}, this one is {cluster[:16]}):"
+            f"this backup is of another cluster ({verified.header.cluster[:16]}, this one is {clusters[-1][:16]}):"
             " restore that one with `orchestr8 master init --restore FILE`"
         )
     await check_masters()

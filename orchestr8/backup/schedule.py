@@ -12,6 +12,7 @@ from collections.abc import Iterable
 
 DAILY = "daily"
 FIRST = "first"
+NEW_CA = "new CA"  # on an empty host an older backup gives a cluster that its workers do not recognise
 UPGRADE = "upgrade"
 VERIFY_AFTER = dt.timedelta(days=7)
 OLD_AFTER = dt.timedelta(hours=26)  # a day, and two hours to notice and try again

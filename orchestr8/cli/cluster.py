@@ -67,6 +67,7 @@ class Cluster:
         user: str | None = None,
         groups: tuple[str, ...] = (),
     ) -> None:
+        self.paths = paths
         self.access: Access = access.load(paths, context)
         if groups and not user:
             raise BadRequest("--as-group needs --as: it adds a group to the user to impersonate")

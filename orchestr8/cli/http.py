@@ -203,7 +203,7 @@ class ApiClient:
                         tls_errors.clock_difference(self._ssl, self.server, certificate), exit_code=DENIED
                     ) from error
                 raise Unauthenticated(
-                    f"{self.server} is not the cluster of this kubeconfig: {error.verify_message}"
+                    f"{self.server} is not the cluster of this kubeconfig, or has a new CA: {error.verify_message}"
                 ) from error
             except OSError as error:
                 problems.append(f"{self.server}: {error.strerror or error}")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
+import dataclasses
 import datetime as dt
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -16,11 +18,16 @@ from click.core import ParameterSource
 from orchestr8.errors import ConfigError, NotFound, Orchestr8Error, Unavailable
 
 if TYPE_CHECKING:
+    from orchestr8.cli.cluster import Cluster
     from orchestr8.cli.http import ApiClient
     from orchestr8.config import MasterSettings
-    from orchestr8.pki import ca, certificates
+    from orchestr8.pki import certificates
+    from orchestr8.pki.authorities import Authorities
     from orchestr8.pki.kubeconfig import MergedKubeconfig
 
+CERTIFICATES = "/orchestr8/v1/certificates"
+ROOT_USER = "kubernetes-admin"  # of plain `orchestr8 kubeconfig`
+_LOCAL_LIFE = dt.timedelta(hours=1)  # of the certificate with which a verb calls this host's master
 _BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 
 
@@ -52,20 +59,70 @@ def kubeconfig_document(
     """
     from orchestr8.pki import certificates, kubeconfig
 
-    authority = local_authority(settings)
+    own, subject = local_authorities(settings), subject or certificates.admin()
     if not servers:
         port, own_name = settings.master.api_port, settings.master.name
-        members = (_present_members(settings, authority) if running else {}) or settings.members
+        members = (_present_members(settings) if running else {}) or settings.members
         hosts = [settings.master.address, *(at.rpartition(":")[0] for name, at in members.items() if name != own_name)]
         local_servers = kubeconfig.local_servers(settings) if for_this_host else []
         servers = tuple(dict.fromkeys([*local_servers, *(kubeconfig.server_url(host, port) for host in hosts)]))
-    return kubeconfig.document(authority, subject or certificates.admin(), servers, dt.datetime.now(dt.UTC))
+    return kubeconfig.document(own.signer, subject, servers, _issue_time(settings, subject), trusted_pem=own.bundle_pem)
 
 
-def _present_members(settings: MasterSettings, authority: ca.Authority) -> dict[str, str]:
+def record_issued(settings: MasterSettings, document: dict[str, Any]) -> None:
+    """Tell the cluster whom a kubeconfig is for, so that a rotation of the CA can name them. It works without."""
+    certificate_pem = _client_data(document, "certificate")
+    with suppress(Orchestr8Error), _api(settings) as api:
+        api.request("POST", f"{CERTIFICATES}/issued", {"certificate": certificate_pem.decode()})
+
+
+def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
+    """Replace a certificate of ROOT_USER that is revoked or of the old CA, in the kubeconfig and in ``cluster``.
+
+    Return the file, or None if there is nothing to replace or this is not root on a master of that cluster.
+    """
+    from orchestr8.pki import ca, certificates, kubeconfig, revocations
+
+    access = cluster.access
+    with suppress(Orchestr8Error, OSError):
+        settings, old = local_master_settings(None, None), certificates.as_peer(access.certificate_pem or b"")
+        own, revoked = local_authorities(settings), revocations.load(_pki(settings))
+        is_revoked = revocations.is_revoked(revoked, old.common_name, old.not_before, old.not_after)
+        is_ours = old.common_name == ROOT_USER and not set(own.lineage).isdisjoint(
+            ca.split_bundle(access.ca_pem or b"")
+        )
+        if is_ours and (is_revoked or old.issuer != own.signer.name):
+            document = kubeconfig_document(settings, None, access.servers)
+            path = next(each for each in cluster.paths if each.exists())
+            added = kubeconfig.merge_into_file(path, document, switch=False, lineage=own.lineage)
+            certificate_pem, key_pem = _client_data(document, "certificate"), _client_data(document, "key")
+            cluster.access = dataclasses.replace(
+                access, ca_pem=own.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
+            )
+            cluster.api.close()
+            cluster.api = cluster.another_api()
+            return added.path
+    return None
+
+
+def _client_data(document: dict[str, Any], what: str) -> bytes:
+    return base64.b64decode(document["users"][0]["user"][f"client-{what}-data"])
+
+
+def _issue_time(settings: MasterSettings, subject: certificates.CertificateSubject) -> dt.datetime:
+    from orchestr8.pki import revocations
+
+    return revocations.issue_time(revocations.load(_pki(settings)), subject.name, dt.datetime.now(dt.UTC))
+
+
+def _pki(settings: MasterSettings) -> Path:
+    return Path(settings.master.data_dir) / "pki"
+
+
+def _present_members(settings: MasterSettings) -> dict[str, str]:
     """Return the masters' addresses by name as this host's master knows them, {} if it does not run."""
     try:
-        with _api(settings, authority) as api:
+        with _api(settings) as api:
             masters = api.get("/orchestr8/v1/masters")["masters"]
     except Orchestr8Error:
         return {}
@@ -73,19 +130,20 @@ def _present_members(settings: MasterSettings, authority: ca.Authority) -> dict[
 
 
 @contextmanager
-def _api(settings: MasterSettings, authority: ca.Authority) -> Iterator[ApiClient]:
+def _api(settings: MasterSettings) -> Iterator[ApiClient]:
     """Open a connection to this host's master as the administrator."""
     from orchestr8.cli.http import ApiClient
     from orchestr8.client.access import Access
     from orchestr8.pki import ca, certificates, kubeconfig
 
-    key = ca.new_key()
-    certificate = certificates.issue(authority, key.public_key(), certificates.admin(), dt.datetime.now(dt.UTC))
+    own, key = local_authorities(settings), ca.new_key()
+    subject = dataclasses.replace(certificates.admin(), life=_LOCAL_LIFE)
+    certificate = certificates.issue(own.signer, key.public_key(), subject, _issue_time(settings, subject))
     access = Access(
         servers=tuple(kubeconfig.local_servers(settings)),
         namespace="default",
         context="local",
-        ca_pem=authority.certificate_pem,
+        ca_pem=own.bundle_pem,
         certificate_pem=certificate,
         key_pem=ca.key_to_pem(key),
     )
@@ -105,9 +163,9 @@ def new_administrator(settings: MasterSettings, name: str) -> certificates.Certi
 
     group = f"orchestr8:admin:{secrets.token_hex(8)}"
     subject = certificates.person(name, (group,))
-    path, binding = f"{_BINDINGS}/{quote(administrator_binding(name), safe='')}", administrator_binding(name)
+    path, binding = f"{_BINDINGS}/{quote(_administrator_binding(name), safe='')}", _administrator_binding(name)
     member = {"kind": "Group", "apiGroup": "rbac.authorization.k8s.io", "name": group}
-    with _api(settings, local_authority(settings)) as api:
+    with _api(settings) as api:
         try:
             existing = api.get(path)
         except Unavailable as error:
@@ -120,19 +178,20 @@ def new_administrator(settings: MasterSettings, name: str) -> certificates.Certi
     return subject
 
 
-def administrator_binding(name: str) -> str:
-    return f"orchestr8:admin:{name}"
+def _administrator_binding(name: str) -> str:
+    from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
+
+    return ADMIN_BINDING_PREFIX + name
 
 
-def local_authority(settings: MasterSettings) -> ca.Authority:
-    """Return the cluster's CA with its key. Raises ConfigError if this host has none."""
-    from orchestr8.pki import files
+def local_authorities(settings: MasterSettings) -> Authorities:
+    """Return the cluster's CAs with their keys. Raises ConfigError if this host has none."""
+    from orchestr8.pki import authorities
 
-    folder = Path(settings.master.data_dir) / "pki"
-    authority = files.load_authority(folder)
-    if authority is None:
-        raise ConfigError(f"{folder} has no cluster CA: run this on a master, as root")
-    return authority
+    own = authorities.load(_pki(settings))
+    if own is None:
+        raise ConfigError(f"{_pki(settings)} has no cluster CA: run this on a master, as root")
+    return own
 
 
 # -- which file, and what is said about it ---------------------------------------------------------------------------

@@ -25,8 +25,10 @@ from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.master.problems.certificates import certificate_problems
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.scheduler import explain
+from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
@@ -121,6 +123,7 @@ class ClusterStatus:
         api_ports: ApiPortChecks | None,
         encryption: StateEncryption | None,
         backups: BackupManager | None,
+        keeper: TrustKeeper,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -130,6 +133,7 @@ class ClusterStatus:
         self._api_ports = api_ports
         self._encryption = encryption
         self._backups = backups
+        self._keeper = keeper
 
     async def report(self) -> dict[str, Any]:
         """Return the whole status, JSON-able; what comes too late is left out."""
@@ -152,6 +156,7 @@ class ClusterStatus:
         if self._backups is not None:
             measured += backup_problems(self._backups.status, now)
             further["backup"] = backup_summary(self._backups.status, now)
+        measured += certificate_problems(store.view(), self._keeper.hosts(), self._keeper.trust.authorities, now)
         raft = self._masters.status()
         return status.cluster_status(raft, store.members(), progress, store.view(), usage, now, measured) | further
 

@@ -1,7 +1,7 @@
 """Serve what a node needs to offer the kubelet's API on its own port: a certificate, and who may ask for what.
 
     kubelet.certificate   {csr_pem}                                            -> {certificate_pem, ca_pem}
-    kubelet.authorize     {path, authorization, common_name, organizations}    -> {}, Unauthenticated or Forbidden
+    kubelet.authorize     {path, authorization, certificate}                   -> {}, Unauthenticated or Forbidden
 
 Source: Kubernetes, "Kubelet authentication/authorization".
 """
@@ -41,12 +41,11 @@ class _CertificateParams(msgspec.Struct, frozen=True):
 
 
 class _AuthorizeParams(msgspec.Struct, frozen=True):
-    """Hold the first part of the path, the client's Authorization header, and the subject of its certificate."""
+    """Hold the first part of the path, the client's Authorization header, and what its certificate says."""
 
     path: str
     authorization: str = ""
-    common_name: str = ""
-    organizations: tuple[str, ...] = ()
+    certificate: ClientCertificate | None = None
 
 
 def kubelet_access_service(deps: ApiDeps) -> RpcService:
@@ -60,15 +59,14 @@ def kubelet_access_service(deps: ApiDeps) -> RpcService:
         reserved = {"localhost", *deps.masters.host_names(), *api_server_names(deps.service_cidr)}
         names = server_names(node, peer.address.rpartition(":")[0].strip("[]"), reserved)
         subject = certificates.kubelet_server(node.metadata.name, names)
-        signed = certificates.issue(deps.authority, key, subject, deps.clock.now())
-        return {"certificate_pem": signed, "ca_pem": deps.authority.certificate_pem}
+        signed = certificates.issue(deps.trust.authorities.server, key, subject, deps.clock.now())
+        return {"certificate_pem": signed, "ca_pem": deps.trust.authorities.bundle_pem}
 
     async def authorize(peer: RpcPeer, params: Any) -> dict[str, Any]:
         node, asked = node_name(peer), msgspec.convert(params, _AuthorizeParams)
         await deps.store.read_barrier()
-        shown = ClientCertificate(asked.common_name, asked.organizations)
-        request = Request("GET", "", headers={"authorization": asked.authorization}, certificate=shown)
-        identity, view = authenticate(request, deps.verifier, deps.is_master), deps.store.view()
+        request = Request("GET", "", headers={"authorization": asked.authorization}, certificate=asked.certificate)
+        identity, view = authenticate(request, deps.verifier, deps.is_master, deps.trust), deps.store.view()
         subresources = _SUBRESOURCES.get(asked.path, ("proxy",))
         if not any(
             is_allowed(identity, Attributes("get", "", "nodes", each, name=node), view) for each in subresources

@@ -24,7 +24,7 @@ from orchestr8.backup.protocols import BackupLocation
 from orchestr8.clock import Clock
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
-from orchestr8.errors import ConfigError, Unauthenticated, Unavailable
+from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master import status, store_health
 from orchestr8.master.acme.client import WebClient, web_request
 from orchestr8.master.acme.issuer import run_issuer
@@ -56,11 +56,15 @@ from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.state_lock import exclusive_state
 from orchestr8.master.storage_migration import run_migrations
 from orchestr8.master.store_health import record_store_events
+from orchestr8.master.trust.keeper import KeyFolder, TrustKeeper
+from orchestr8.master.trust.leader import run_rotations
+from orchestr8.master.trust.operations import CertificateOperations
+from orchestr8.master.trust.tls import MasterTls
 from orchestr8.names import NameGenerator, host_port, system_name_generator
-from orchestr8.pki import ca, files, join, tls_contexts
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
+from orchestr8.pki.trust import Trust
 from orchestr8.raft.files.disk import Disk, FolderDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import last_written
@@ -70,7 +74,7 @@ from orchestr8.raft.membership.rejoin import run_and_reopen
 from orchestr8.raft.opening import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.connection import connect
-from orchestr8.rpc.network import Network, TlsNetwork
+from orchestr8.rpc.network import Network
 from orchestr8.rpc.ping import is_reachable
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcService
@@ -100,6 +104,7 @@ class MasterContext:
     ping: Ping | None = None  # None: silent nodes' hosts are not probed
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
     instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
+    key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
 
 
 class ServeApi(Protocol):
@@ -114,31 +119,12 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
     """Run a master on this host until ``lifetime`` stops it. Raises ConfigError if it was never set up."""
     clock, chance = Clock(), random.SystemRandom()
     folder = Path(settings.master.data_dir)
-    authority = await trio.to_thread.run_sync(files.load_authority, folder / "pki")
-    if authority is None:
-        raise ConfigError(
-            f"{folder}/pki has no cluster CA: run `orchestr8 master init` on the first master,"
-            " `orchestr8 join ADDRESS TOKEN --master` on the others"
-        )
-    ca.check_dates(authority, clock.now())
     addresses = (settings.master.address, settings.master.name, *api_server_names(settings.network.service_cidr))
-    renew_master = functools.partial(join.master_identity, folder / "pki", authority, settings.master.name, addresses)
-    identity = await trio.to_thread.run_sync(renew_master, clock.now())
-    api_tls = tls_contexts.api_server(identity)
-    network = TlsNetwork(
-        client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
-    )
-
-    def use(renewed: files.TlsIdentity) -> None:
-        network.use(client=tls_contexts.rpc_client(renewed.ca_pem, renewed), server=tls_contexts.rpc_server(renewed))
-        tls_contexts.reload(api_tls, renewed)
-
-    async def renew(_: files.TlsIdentity) -> files.TlsIdentity:
-        return await trio.to_thread.run_sync(renew_master, clock.now())
+    tls = await trio.to_thread.run_sync(MasterTls, folder / "pki", settings.master.name, addresses, clock)
 
     async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
         await serve_api(
-            deps, api_tls, settings.master.listen, settings.master.api_port, stopping=stopping, task_status=task_status
+            deps, tls.api, settings.master.listen, settings.master.api_port, stopping=stopping, task_status=task_status
         )
 
     backup_location = BackupLocation.from_settings(settings)
@@ -153,7 +139,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
             disk = EncryptedDisk(plain, keys)
             encryption = StateEncryption(disk, keys)
             context = MasterContext(
-                network,
+                tls.network,
                 disk,
                 clock,
                 system_name_generator(),
@@ -166,18 +152,19 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 is_reachable,
                 probe_port,
                 Instruments.of(settings.master.name, master=settings.master),
+                key_folder=tls,
             )
-            await serve_master(settings, context, authority, lifetime, api=api)
+            await serve_master(settings, context, tls.trust, lifetime, api=api)
 
     with exclusive_state(folder):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(join.renew_when_due, identity, renew, use, clock, chance)
+            nursery.start_soon(tls.renew_when_due, chance)
             await run_and_reopen(live)
             nursery.cancel_scope.cancel()
 
 
 async def serve_master(
-    settings: MasterSettings, context: MasterContext, authority: ca.Authority, lifetime: Lifetime, *, api: ServeApi
+    settings: MasterSettings, context: MasterContext, trust: Trust, lifetime: Lifetime, *, api: ServeApi
 ) -> None:
     """Run the task tree of a master."""
     me = settings.master.name
@@ -196,13 +183,13 @@ async def serve_master(
             service_cidr=settings.network.service_cidr,
         )
         tokens = BootstrapTokens(Path(settings.master.data_dir) / "bootstrap-tokens")
-        backups = _backups(context, authority, store, me, offered)
+        backups = _backups(context, trust, store, me, offered)
         recovery_key = backups.keeper.key_sync.text if backups is not None else str
         masters = MasterMembership(
             store, lambda: status.with_disk_age(store.status(), context.written_at, context.clock.now())
         )
         certificate_service = CertificateService(
-            authority, masters, store, context.clock, context.names, tokens, recovery_key
+            trust, masters, store, context.clock, context.names, tokens, recovery_key
         )
         clocks = ClockChecks(me, context.clock, nodes.workers.ask_masters)
         offered.include(nodes.service)
@@ -210,10 +197,12 @@ async def serve_master(
         offered.include(clocks.service())
         if context.encryption is not None:
             offered.include(context.encryption.service(me))
-        offered.include(NodeTokenService(store, authority, context.clock, context.names).service)
+        offered.include(NodeTokenService(store, trust, context.clock, context.names).service)
         offered.include(PodCertificateService(store, context.clock, context.names).service)
         offered.include(mirror_pod_service(store, context.clock, context.names))
-        deps = _api_deps(settings, context, authority, store, masters, nodes, clocks, backups)
+        keeper = TrustKeeper(trust, store, nodes.workers, context.key_folder, context.clock, context.names)
+        offered.include(keeper.service())
+        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups)
         if context.instruments is not None:
             doctor = ClusterDoctor(store, nodes.workers, context.clock, context.instruments, settings.master.api_port)
             offered.include(doctor.service())
@@ -227,12 +216,13 @@ async def serve_master(
             if backups is not None:
                 nursery.start_soon(backups.keeper.run)
             rpc_address = host_port(settings.master.listen, settings.master.rpc_port)
-            await nursery.start(serve, context.network, rpc_address, offered, nodes.on_connection)
+            await nursery.start(serve, context.network, rpc_address, offered, nodes.on_connection, keeper)
+            nursery.start_soon(keeper.run)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(masters.follow, nodes.set_members)
             nursery.start_soon(run_scheduler, store, context.clock, context.names)
-            nursery.start_soon(store.while_leading, _controllers(settings, context, authority, store, nodes, deps))
+            nursery.start_soon(store.while_leading, _controllers(settings, context, keeper, store, nodes, deps))
             api_stopped = trio.Event()
             api_stopping = trio.Event()
 
@@ -252,7 +242,7 @@ async def serve_master(
 def _controllers(
     settings: MasterSettings,
     context: MasterContext,
-    authority: ca.Authority,
+    keeper: TrustKeeper,
     store: ReplicatedStore,
     nodes: NodeService,
     deps: ApiDeps,
@@ -262,7 +252,7 @@ def _controllers(
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
         eviction_seconds=settings.master.eviction_seconds,
-        authority=authority,
+        trust=keeper.trust,
     )
 
     own_service = functools.partial(
@@ -278,6 +268,7 @@ def _controllers(
             nursery.start_soon(
                 run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
             )
+            nursery.start_soon(run_rotations, keeper, nodes.workers)
             nursery.start_soon(run_migrations, leadership, deps)
             nursery.start_soon(own_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
@@ -293,12 +284,12 @@ def _controllers(
 
 
 def _backups(
-    context: MasterContext, authority: ca.Authority, store: ReplicatedStore, me: str, offered: RpcService
+    context: MasterContext, trust: Trust, store: ReplicatedStore, me: str, offered: RpcService
 ) -> BackupHandler | None:
     if context.backups is None:
         return None
     manager = BackupManager(
-        store, context.backups, authority, me, clock=context.clock, names=context.names, chance=context.chance
+        store, context.backups, trust, me, clock=context.clock, names=context.names, chance=context.chance
     )
     peers = BackupPeers(manager, lambda address: connect(context.network, address, offered))
     offered.include(peers.service())
@@ -308,7 +299,7 @@ def _backups(
 def _api_deps(
     settings: MasterSettings,
     context: MasterContext,
-    authority: ca.Authority,
+    keeper: TrustKeeper,
     store: ReplicatedStore,
     masters: MasterMembership,
     nodes: NodeService,
@@ -317,21 +308,25 @@ def _api_deps(
 ) -> ApiDeps:
     def verify(token: str, since: dt.datetime | None = None) -> Identity | None:
         try:
-            return verify_token(authority, token, store.view(), context.clock.now(), since=since).identity
+            return verify_token(
+                keeper.trust.authorities, token, store.view(), context.clock.now(), since=since
+            ).identity
         except Unauthenticated:
             return None
 
     port, knock = settings.master.api_port, context.knock
     api_ports = ApiPortChecks(store.node_id, port, knock) if knock is not None else None
-    keeper = backups.keeper if backups is not None else None
-    gathered = ClusterStatus(store, masters, nodes, context.clock, clocks, api_ports, context.encryption, keeper)
+    manager = backups.keeper if backups is not None else None
+    gathered = ClusterStatus(
+        store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper
+    )
     return ApiDeps(
         store=store,
         sessions=nodes.workers,
         names=context.names,
         clock=context.clock,
         verifier=verify,
-        authority=authority,
+        trust=keeper.trust,
         store_metrics_fn=lambda: store_health.metrics(store.status()),
         masters=masters,
         is_master=lambda name: name in store.members().members,
@@ -347,6 +342,7 @@ def _api_deps(
             status.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
         ),
         backups=backups,
+        certificates=CertificateOperations(keeper, nodes.workers, context.names),
         audit=context.audit,
     )
 

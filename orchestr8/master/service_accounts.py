@@ -28,8 +28,10 @@ from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.protocols import NodeStore
 from orchestr8.names import NameGenerator
 from orchestr8.pki import bearer_tokens
+from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.bearer_tokens import ServiceAccountToken, TokenObject
 from orchestr8.pki.ca import Authority
+from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
 
@@ -70,7 +72,7 @@ class VerifiedToken(msgspec.Struct, frozen=True):
 
 
 def verify_token(
-    authority: Authority,
+    authorities: Authorities,
     text: str,
     view: View,
     now: dt.datetime,
@@ -82,7 +84,7 @@ def verify_token(
 
     With ``since``, a token that was valid then is accepted although it has expired.
     """
-    claims = bearer_tokens.verify(authority.certificate, text, since or now)
+    claims = bearer_tokens.verify(authorities.certificates, text, since or now)
     accepted = audiences if claims.audiences == audiences else tuple(filter(claims.audiences.__contains__, audiences))
     if not accepted:
         raise Unauthenticated(f"the token is for {', '.join(claims.audiences)}, not for {', '.join(audiences)}")
@@ -204,9 +206,9 @@ class NodeTokenService:
     to the pod.
     """
 
-    def __init__(self, store: NodeStore, authority: Authority, clock: Clock, names: NameGenerator) -> None:
+    def __init__(self, store: NodeStore, trust: Trust, clock: Clock, names: NameGenerator) -> None:
         self._store = store
-        self._authority = authority
+        self._trust = trust
         self._clock = clock
         self._names = names
         self.service = RpcService({"node.token": self._token}, roles=(NODES,))
@@ -229,5 +231,5 @@ class NodeTokenService:
             expiration_seconds=request.seconds,
             bound_object_ref=BoundObjectReference(kind="Pod", name=request.name, uid=request.uid),
         )
-        issued = issue(self._authority, account, spec, view, self._clock.now(), self._names.uid())
+        issued = issue(self._trust.authorities.signer, account, spec, view, self._clock.now(), self._names.uid())
         return {"token": issued.token, "seconds": request.seconds}

@@ -5,8 +5,8 @@ object that it ends with, in the form of Kubernetes ("Managing Service Accounts"
 must also check that these objects still exist (master/service_accounts.py). Every token ends at its ``exp``.
 
 The signature is ES256 with the key that every master holds. Only tokens of exactly this form are accepted: one
-algorithm, one key and a bounded length, so that nothing in a token chooses how it is checked. Others check tokens with
-``key_set`` (RFC 7517).
+algorithm, the cluster's keys and a bounded length, so that nothing in a token chooses how it is checked. Others
+check tokens with ``key_set`` (RFC 7517).
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class _Header(msgspec.Struct, frozen=True):
 
 
 def sign_claims(authority: Authority, claims: Any) -> str:
-    header = _Header(ALGORITHM, _key_id(authority.key.public_key()))
+    header = _Header(ALGORITHM, key_id(authority.key.public_key()))
     signed = f"{base64url(msgspec.json.encode(header))}.{base64url(msgspec.json.encode(claims))}"
     return f"{signed}.{sign_es256(authority.key, signed)}"
 
@@ -67,16 +67,28 @@ def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
         raise Unauthenticated(NOT_OURS) from error
 
 
-def key_set(ca: Certificate) -> dict[str, Any]:
-    """Return the public key as a JSON Web Key Set."""
+def key_set(cas: tuple[Certificate, ...]) -> dict[str, Any]:
+    """Return the public keys as a JSON Web Key Set."""
+    return {"keys": [_web_key(ca) for ca in cas]}
+
+
+def _web_key(ca: Certificate) -> dict[str, str]:
     key = ca.public_key()
     assert isinstance(key, ec.EllipticCurvePublicKey)
     jwk = public_jwk(key)
-    about = {"use": "sig", "kty": jwk["kty"], "kid": _key_id(key), "crv": jwk["crv"], "alg": ALGORITHM}
-    return {"keys": [{**about, "x": jwk["x"], "y": jwk["y"]}]}
+    about = {"use": "sig", "kty": jwk["kty"], "kid": key_id(key), "crv": jwk["crv"], "alg": ALGORITHM}
+    return {**about, "x": jwk["x"], "y": jwk["y"]}
 
 
-def _key_id(key: PublicKey) -> str:
+def named_key_id(token: bytes) -> str:
+    """Return the id of the key that a token says it was signed with, or "". Nothing is verified."""
+    try:
+        return msgspec.json.decode(_decode(token.partition(b".")[0].decode()), type=_Header).kid
+    except ValueError:
+        return ""
+
+
+def key_id(key: PublicKey) -> str:
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return base64url(hashlib.sha256(der).digest())
 
@@ -168,11 +180,11 @@ def sign(authority: Authority, bearer: BearerToken, now: dt.datetime, lifetime: 
     return sign_claims(authority, claims)
 
 
-def verify(ca: Certificate, text: str, now: dt.datetime) -> BearerToken:
-    """Return what a token says. Raise Unauthenticated unless this cluster signed it and it has not expired."""
+def verify(cas: tuple[Certificate, ...], text: str, now: dt.datetime) -> BearerToken:
+    """Return what a token says. Raise Unauthenticated unless one of ``cas`` signed it and it has not expired."""
     signed = _remembered.get(text)
-    if signed is None or signed[0] is not ca:  # to hash or compare a certificate would cost more than all the rest
-        signed = (ca, *_signed(ca, text))
+    if signed is None or signed[0] is not cas:  # to hash or compare a certificate would cost more than all the rest
+        signed = (cas, *_signed(cas, text))
         if len(_remembered) >= MOST_REMEMBERED:
             _remembered.clear()
         _remembered[text] = signed
@@ -187,12 +199,23 @@ def verify(ca: Certificate, text: str, now: dt.datetime) -> BearerToken:
 
 # A client sends its token with every request, and to check the signature costs more than to answer most of them. What
 # a token says never changes, so it is remembered. Refusals are not, because anybody can cause any number of them.
-_remembered: dict[str, tuple[Certificate, BearerToken, int, int]] = {}
+_remembered: dict[str, tuple[tuple[Certificate, ...], BearerToken, int, int]] = {}
 
 
-def _signed(ca: Certificate, text: str) -> tuple[BearerToken, int, int]:
+def pods_seen() -> set[str]:
+    """Return the uids of the pods whose tokens this process has verified lately."""
+    accounts = (bearer.account for _, bearer, _, _ in _remembered.values())
+    return {account.pod.uid for account in accounts if account is not None and account.pod is not None}
+
+
+def _signed(cas: tuple[Certificate, ...], text: str) -> tuple[BearerToken, int, int]:
     """Return what a token of this cluster says, and the seconds at which it ends and begins."""
-    claims = read_claims(ca, text, _Claims)
+    try:
+        claims = read_claims(cas[0], text, _Claims)
+    except Unauthenticated:
+        if len(cas) == 1:
+            raise
+        return _signed(cas[1:], text)
     if claims.iss == _PEOPLE and claims.account is None:
         return BearerToken(claims.sub, claims.groups), claims.exp, claims.nbf
     if claims.iss == ISSUER and claims.account is not None:

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from cryptography.x509.oid import NameOID
 
-from orchestr8.errors import ConfigError, CorruptState, Unauthenticated
+from orchestr8.errors import ConfigError, CorruptState
 
 PrivateKey = ec.EllipticCurvePrivateKey
 PublicKey = ec.EllipticCurvePublicKey
@@ -27,9 +27,10 @@ P256_BYTES = 32  # the size of a number of the curve
 CA_LIFE = dt.timedelta(days=3652)
 # The clocks of hosts differ, so a certificate is valid from a little before it was made.
 BACKDATED = dt.timedelta(hours=1)
+MARK = " #"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Authority:
     """Hold the CA certificate with its key. ``str()`` and ``repr()`` do not show the key."""
 
@@ -44,16 +45,27 @@ class Authority:
         return self.certificate.public_bytes(serialization.Encoding.PEM)
 
     @property
+    def name(self) -> str:
+        """Return the common name, which differs between the CAs of one cluster."""
+        return common_name(self.certificate.subject)
+
+    @property
+    def fingerprint(self) -> str:
+        return spki_sha256(self.certificate_pem)
+
+    @property
     def key_pem(self) -> bytes:
         return key_to_pem(self.key)
 
 
-def create(now: dt.datetime) -> Authority:
-    key = ec.generate_private_key(ec.SECP256R1())
+def create(now: dt.datetime, *, is_successor: bool = False) -> Authority:
+    """Return a new CA. A successor's name has a mark of its own, because TLS finds an issuer by its name."""
+    key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
+    mark = f"{MARK}{serial % 2**32:08x}" if is_successor else ""
     name = x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, "orchestr8"),
-            x509.NameAttribute(NameOID.COMMON_NAME, f"orchestr8 CA {now:%Y-%m-%d}"),
+            x509.NameAttribute(NameOID.COMMON_NAME, f"orchestr8 CA {now:%Y-%m-%d}{mark}"),
         ]
     )
     certificate = (
@@ -61,7 +73,7 @@ def create(now: dt.datetime) -> Authority:
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
+        .serial_number(serial)
         .not_valid_before(now - BACKDATED)
         .not_valid_after(now + CA_LIFE)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -106,12 +118,25 @@ def spki_sha256(certificate_pem: bytes) -> str:
     return hashlib.sha256(der).hexdigest()
 
 
-def check_issued(ca: x509.Certificate, certificate: x509.Certificate) -> None:
-    """Raise Unauthenticated unless ``ca`` signed ``certificate``. Its dates are not checked."""
+def is_issued_by(ca: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Tell whether ``ca`` signed ``certificate``. Its dates are not checked."""
     try:
         certificate.verify_directly_issued_by(ca)
-    except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError) as error:
-        raise Unauthenticated("this certificate was not issued by the cluster's CA") from error
+    except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
+        return False
+    return True
+
+
+def common_name(name: x509.Name) -> str:
+    return next((str(each.value) for each in name.get_attributes_for_oid(NameOID.COMMON_NAME)), "")
+
+
+def split_bundle(bundle_pem: bytes) -> list[bytes]:
+    """Return each certificate of a bundle as ``certificate_pem`` writes it; none if it cannot be read."""
+    try:
+        return [each.public_bytes(serialization.Encoding.PEM) for each in x509.load_pem_x509_certificates(bundle_pem)]
+    except (ValueError, x509.InvalidVersion):
+        return []
 
 
 def new_key() -> PrivateKey:

@@ -42,6 +42,7 @@ from orchestr8.logs import get_logger
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca, certificates, join_tokens
 from orchestr8.pki.join_tokens import BootstrapTokens
+from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.view import View
@@ -99,7 +100,7 @@ class CertificateService:
 
     def __init__(
         self,
-        authority: ca.Authority,
+        trust: Trust,
         roster: MasterDirectory,
         store: TokenStore,
         clock: Clock,
@@ -107,7 +108,7 @@ class CertificateService:
         bootstrap: BootstrapTokens | None = None,
         recovery_key: Callable[[], str] = lambda: "",
     ) -> None:
-        self._authority = authority
+        self._trust = trust
         self._roster = roster
         self._store = store
         self._clock = clock
@@ -122,7 +123,7 @@ class CertificateService:
         return RpcService(methods, public=methods)
 
     async def hand_out_ca(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        return {"ca_pem": self._authority.certificate_pem}
+        return {"ca_pem": self._trust.authorities.server.certificate_pem}
 
     async def join(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         host = peer.address.rpartition(":")[0] or peer.address
@@ -135,15 +136,20 @@ class CertificateService:
             self._log.warning("join refused", address=host, name=request.name, role=request.role, reason=error.message)
             raise
         self._attempts.forgive(host)
-        certificate_pem = certificates.issue(self._authority, key, subject, self._clock.now())
+        own = self._trust.authorities
+        # A master gets the servers' CA, and what else a rotation needs from the others when it starts.
+        issuer = own.server if request.role == "master" else own.signer
+        certificate_pem = certificates.issue(
+            issuer, key, subject, self._trust.issue_time(subject.name, self._clock.now())
+        )
         self._log.info("joined", address=host, name=request.name, role=request.role)
         answer: dict[str, Any] = {
             "certificate_pem": certificate_pem,
-            "ca_pem": self._authority.certificate_pem,
+            "ca_pem": own.bundle_pem,
             "masters": list(members.values()),
         }
         if request.role == "master":
-            answer["ca_key_pem"] = self._authority.key_pem
+            answer["ca_key_pem"] = issuer.key_pem
             answer["members"] = dict(members)
             answer["recovery_key"] = self._recovery_key()
         return answer
@@ -161,7 +167,10 @@ class CertificateService:
             old_certificate = ca.certificate_from_pem(request.certificate_pem)
         except CorruptState as error:
             raise BadRequest(error.message) from error
-        ca.check_issued(self._authority.certificate, old_certificate)
+        if not any(ca.is_issued_by(each, old_certificate) for each in self._trust.authorities.certificates):
+            raise Unauthenticated("this certificate was not issued by the cluster's CA: join again with a new token")
+        if self._trust.is_revoked(certificates.as_peer(request.certificate_pem)):
+            raise Unauthenticated("this certificate was revoked: join again with a new token")
         old_info = certificates.read(request.certificate_pem)
         csr = certificates.read_request(request.csr_pem)
         if csr.public_key != old_certificate.public_key():
@@ -175,8 +184,9 @@ class CertificateService:
         if self._store.view().get(Node, "", name) is None:
             raise Unauthenticated(f"there is no node {name} any more: join again with a new token")
         self._attempts.forgive(host)
-        certificate_pem = certificates.issue(self._authority, csr.public_key, certificates.node(name), now)
-        return {"certificate_pem": certificate_pem, "ca_pem": self._authority.certificate_pem}
+        own, issued_at = self._trust.authorities, self._trust.issue_time(old_info.name, now)
+        certificate_pem = certificates.issue(own.signer, csr.public_key, certificates.node(name), issued_at)
+        return {"certificate_pem": certificate_pem, "ca_pem": own.bundle_pem}
 
     def _read(self, request: JoinRequest) -> tuple[certificates.CertificateSubject, ca.PublicKey]:
         if request.role not in join_tokens.ROLES:

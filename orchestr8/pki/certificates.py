@@ -28,13 +28,14 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, PublicKeyAlgorithmOID
 
 from orchestr8.errors import BadRequest
-from orchestr8.pki.ca import BACKDATED, Authority, PrivateKey, PublicKey, certificate_from_pem
-from orchestr8.rpc.service import MASTERS, NODES
+from orchestr8.pki.ca import BACKDATED, Authority, PrivateKey, PublicKey, certificate_from_pem, common_name
+from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
 
 LEAF_LIFE = dt.timedelta(days=90)
 PERSON_LIFE = dt.timedelta(days=365)
 
 ADMINS = "system:masters"
+ADMIN_BINDING_PREFIX = "orchestr8:admin:"  # and the name of whom `orchestr8 kubeconfig --admin` has made one
 VIEWERS = "orchestr8:viewers"
 _NAME_CHARS = 64  # of a common name: RFC 5280, appendix A
 
@@ -181,13 +182,25 @@ def read(certificate_pem: bytes) -> CertificateInfo:
     with suppress(x509.ExtensionNotFound):
         usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     return CertificateInfo(
-        name=_attribute(certificate.subject, NameOID.COMMON_NAME),
+        name=common_name(certificate.subject),
         organisation=_attribute(certificate.subject, NameOID.ORGANIZATION_NAME),
         addresses=tuple(str(name.value) for name in names if isinstance(name, x509.DNSName | x509.IPAddress)),
         not_before=certificate.not_valid_before_utc,
         not_after=certificate.not_valid_after_utc,
         serial=f"{certificate.serial_number:x}",
         for_clients=ExtendedKeyUsageOID.CLIENT_AUTH in usages,
+    )
+
+
+def as_peer(certificate_pem: bytes) -> PeerCertificate:
+    """Return a certificate as the other end of a connection sees it. Raise CorruptState."""
+    certificate = certificate_from_pem(certificate_pem)
+    return PeerCertificate(
+        common_name(certificate.subject),
+        tuple(str(each.value) for each in certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)),
+        common_name(certificate.issuer),
+        certificate.not_valid_before_utc.timestamp(),
+        certificate.not_valid_after_utc.timestamp(),
     )
 
 

@@ -1,6 +1,7 @@
 """Store certificates and keys on disk, whole or not at all, with mode 0600 for keys.
 
-The files are ca.crt, ca.key (on masters), tls.crt and tls.key.
+The files are ca.crt, ca.key (on masters), tls.crt and tls.key. ca.crt has two certificates while the CA is rotated;
+ca.key belongs to the first.
 """
 
 from __future__ import annotations
@@ -11,6 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from orchestr8.pki import ca
+
+AUTHORITIES = "authorities.json"  # on masters whose CA was rotated (authorities.py)
+REVOCATIONS = "revoked.json"  # on masters (revocations.py)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +27,15 @@ class TlsIdentity:
 
 
 def save_authority(directory: Path, authority: ca.Authority) -> None:
+    """Write the CA of a master that is set up anew, and forget those of a cluster that it belonged to before."""
+    for name in (AUTHORITIES, REVOCATIONS):
+        (directory / name).unlink(missing_ok=True)
     write_private(directory / "ca.key", authority.key_pem)
     write_private(directory / "ca.crt", authority.certificate_pem, mode=0o644)
 
 
 def load_authority(directory: Path) -> ca.Authority | None:
-    """Return the CA, or None if this host has none. Raise CorruptState if the files cannot be one."""
+    """Return the CA of the servers, or None if this host has none. Raise CorruptState if the files cannot be one."""
     key, certificate = directory / "ca.key", directory / "ca.crt"
     if not (key.exists() and certificate.exists()):
         return None

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from orchestr8.pki.ca import P256_BYTES, Authority, PublicKey, key_to_pem
+from orchestr8.pki.ca import MARK, P256_BYTES, Authority, PublicKey, key_to_pem
 from orchestr8.pki.files import TlsIdentity
 
 CLIENT_NAME = "front-proxy-client"
@@ -27,7 +27,7 @@ def identity(authority: Authority) -> TlsIdentity:
     ca_key = ed25519.Ed25519PrivateKey.from_private_bytes(_derived(authority, _CA_NAME))
     # Without its top bit the number is below the order of the curve.
     key = ec.derive_private_key((int.from_bytes(_derived(authority, CLIENT_NAME)) >> 1) + 1, ec.SECP256R1())
-    root = _certificate(authority, _CA_NAME, ca_key.public_key(), 1).add_extension(
+    root = _certificate(authority, _ca_name(authority), ca_key.public_key(), 1).add_extension(
         x509.BasicConstraints(ca=True, path_length=0), critical=True
     )
     client = _certificate(authority, CLIENT_NAME, key.public_key(), 2).add_extension(
@@ -35,6 +35,11 @@ def identity(authority: Authority) -> TlsIdentity:
     )
     ca_pem, client_pem = (each.sign(ca_key, None).public_bytes(serialization.Encoding.PEM) for each in (root, client))
     return TlsIdentity(ca_pem, client_pem, key_to_pem(key))
+
+
+def _ca_name(authority: Authority) -> str:
+    """Return a name with the mark of the cluster's CA: during a rotation servers must tell two authorities apart."""
+    return _CA_NAME + "".join(authority.name.partition(MARK)[1:])
 
 
 def _derived(authority: Authority, purpose: str) -> bytes:
@@ -48,7 +53,7 @@ def _certificate(
     return (
         x509.CertificateBuilder()
         .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
-        .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, _CA_NAME)]))
+        .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, _ca_name(authority))]))
         .public_key(key)
         .serial_number(serial)
         .not_valid_before(authority.certificate.not_valid_before_utc)

@@ -13,7 +13,7 @@ import datetime as dt
 import hmac
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -31,6 +31,7 @@ from orchestr8.errors import (
 )
 from orchestr8.logs import get_logger
 from orchestr8.pki import ca, certificates, tls_contexts
+from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.certificates import key_pair_problem
 from orchestr8.pki.files import TlsIdentity, load_identity, save_identity
 from orchestr8.pki.join_tokens import JoinToken
@@ -114,11 +115,13 @@ async def _join(
     more: Mapping[str, Any] | None = None,
 ) -> JoinResult:
     unverified = TlsNetwork(client=tls_contexts.rpc_client_unverified())
-    ca_answer = _read(await _ask(addresses, unverified, "pki.ca", None), _CaAnswer)
-    if not hmac.compare_digest(ca.spki_sha256(ca_answer.ca_pem), token.ca_sha256):
+    offered = ca.split_bundle(_read(await _ask(addresses, unverified, "pki.ca", None), _CaAnswer).ca_pem)
+    # Only the pinned one is trusted, whatever else an unverified server sends with it.
+    pinned = next((each for each in offered if hmac.compare_digest(ca.spki_sha256(each), token.ca_sha256)), None)
+    if pinned is None:
         raise Unauthenticated(
             f"{', '.join(addresses)} is not the cluster of this token: its CA is another one."
-            " Nothing was sent. Check the address, or ask for a token of that cluster"
+            " Nothing was sent. Check the address, or ask for a new token of that cluster"
         )
     key = ca.new_key()
     params = {
@@ -129,10 +132,10 @@ async def _join(
         "csr_pem": certificates.signing_request(key, subject),
         **(more or {}),
     }
-    network = TlsNetwork(client=tls_contexts.rpc_client(ca_answer.ca_pem))
+    network = TlsNetwork(client=tls_contexts.rpc_client(pinned))
     answer = _read(await _ask(addresses, network, "node.join", params), _JoinAnswer)
-    identity = TlsIdentity(ca_answer.ca_pem, _own(answer.certificate_pem, key), ca.key_to_pem(key))
-    authority = ca.load(ca_answer.ca_pem, answer.ca_key_pem) if answer.ca_key_pem is not None else None
+    identity = TlsIdentity(answer.ca_pem, _own(answer.certificate_pem, key), ca.key_to_pem(key))
+    authority = ca.load(answer.ca_pem, answer.ca_key_pem) if answer.ca_key_pem is not None else None
     return JoinResult(identity, answer.masters, answer.members, authority, answer.recovery_key)
 
 
@@ -184,24 +187,24 @@ _JITTER = 5 / 90
 
 
 def master_identity(
-    directory: Path, authority: ca.Authority, name: str, addresses: Sequence[str], now: dt.datetime
+    directory: Path, authorities: Authorities, name: str, addresses: Sequence[str], now: dt.datetime
 ) -> TlsIdentity:
     """Return a master's identity: the one on disk, or a new one if that is missing, due for renewal or does not fit.
 
     Call it before listening. A master that was off for a year comes back by itself, because it holds the CA.
     """
-    subject = certificates.master(name, addresses)
+    subject, authority = certificates.master(name, addresses), authorities.server
     stored = load_identity(directory)
-    if stored is not None and stored.ca_pem == authority.certificate_pem:
+    if stored is not None and ca.is_issued_by(authority.certificate, ca.certificate_from_pem(stored.certificate_pem)):
         certificate = certificates.read(stored.certificate_pem)
         fits = certificate.name == subject.name and set(certificate.addresses) == set(subject.addresses)
         # The key is written before the certificate: a power cut in between leaves two that do not belong together.
         is_pair = not key_pair_problem(stored.certificate_pem, stored.key_pem)
         if fits and is_pair and certificate.not_before <= now < certificate.renew_at:
-            return stored
+            return replace(stored, ca_pem=authorities.bundle_pem)
     key = ca.new_key()
     certificate_pem = certificates.issue(authority, key.public_key(), subject, now)
-    identity = TlsIdentity(authority.certificate_pem, certificate_pem, ca.key_to_pem(key))
+    identity = TlsIdentity(authorities.bundle_pem, certificate_pem, ca.key_to_pem(key))
     save_identity(directory, identity)
     return identity
 
@@ -209,13 +212,13 @@ def master_identity(
 async def renew_when_due(
     identity: TlsIdentity,
     renew: Callable[[TlsIdentity], Awaitable[TlsIdentity]],
-    use: Callable[[TlsIdentity], None],
     clock: Clock,
     source: random.Random,
 ) -> None:
-    """Renew ``identity`` whenever it is due, for ever, and ``use`` the new one (save it, give it to the network).
+    """Renew ``identity`` whenever it is due, for ever.
 
-    ``renew`` may raise what an unreachable cluster raises; it is called again ten minutes later.
+    ``renew`` also saves and uses the new one. It may raise what an unreachable cluster raises, and is then called
+    again ten minutes later.
     """
     log = get_logger()
     due = due_at(identity, source)
@@ -233,7 +236,6 @@ async def renew_when_due(
         if due_at(identity, source) <= clock.now():
             log.warning("the renewed certificate is due already: is this host's clock right?")
             await trio.sleep(_LONGEST_SLEEP_SECONDS)
-        use(identity)
         due = due_at(identity, source)
         log.info("certificate renewed", until=certificates.read(identity.certificate_pem).not_after.isoformat())
 

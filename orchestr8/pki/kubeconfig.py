@@ -52,8 +52,12 @@ def document(
     now: dt.datetime,
     *,
     cluster: str = NAME,
+    trusted_pem: bytes = b"",
 ) -> dict[str, Any]:
-    """Return a kubeconfig with one cluster, one user and one context, which is the current one."""
+    """Return a kubeconfig with one cluster, one user and one context, which is the current one.
+
+    ``trusted_pem`` are the CAs of the servers, if that is not ``authority`` alone.
+    """
     if not servers:
         raise BadRequest("a kubeconfig needs the address of at least one master")
     key = ca.new_key()
@@ -67,7 +71,7 @@ def document(
                 "name": cluster,
                 "cluster": {
                     "server": servers[0],
-                    "certificate-authority-data": _base64(authority.certificate_pem),
+                    "certificate-authority-data": _base64(trusted_pem or authority.certificate_pem),
                     "extensions": [{"name": EXTENSION, "extension": {"servers": list(servers)}}],
                 },
             }
@@ -136,10 +140,13 @@ def default_path(paths: str, home: Path) -> Path:
     return next((path for path in listed if path.exists()), listed[-1] if listed else home / ".kube" / "config")
 
 
-def merge_into_file(path: Path, ours: Document, *, switch: bool = True, anew: bool = False) -> MergedKubeconfig:
+def merge_into_file(
+    path: Path, ours: Document, *, switch: bool = True, anew: bool = False, lineage: Sequence[bytes] = ()
+) -> MergedKubeconfig:
     """Write ``ours`` (kubeconfig.document) into ``path``, whole or not at all; the file keeps its mode. This blocks.
 
     Our context becomes the current one when it is new, and with ``switch`` always. With ``anew`` nothing else stays.
+    An entry with one of the CAs in ``lineage`` is our cluster's from before a rotation, and is replaced.
     Raise ConfigError when the other entries cannot be kept safely, OSError when the file cannot be written.
     """
     path = path.resolve()  # write to a link's target, so that the link stays
@@ -148,7 +155,7 @@ def merge_into_file(path: Path, ours: Document, *, switch: bool = True, anew: bo
         return MergedKubeconfig(path, ours["current-context"], True)
     text, mode = _text(path), path.stat().st_mode & 0o7777
     before = _parsed(path, text)
-    renamed_ours = renamed(before, ours)
+    renamed_ours = renamed(before, ours, lineage)
     context = str(renamed_ours["current-context"])
     contexts = {each["name"] for each in _entries(before, "contexts")}
     if not switch and context in contexts and before.get("current-context"):
@@ -168,18 +175,17 @@ def remove_cluster(path: Path, ca_pem: bytes) -> str:
     """
     if not path.is_file():
         return ""
-    document, own = _parsed(path, _text(path)), base64.b64encode(ca_pem).decode()
+    document = _parsed(path, _text(path))
     clusters = {each["name"]: (each.get("cluster") or {}).get(_CA) for each in _entries(document, "clusters")}
-    if set(clusters.values()) == {own}:
+    own = [name for name, data in clusters.items() if _has_any(data, [ca_pem])]
+    if own and len(own) == len(clusters):
         path.unlink()
         return ""
     contexts = _entries(document, "contexts")
-    return next(
-        (each["name"] for each in contexts if clusters.get((each.get("context") or {}).get("cluster")) == own), ""
-    )
+    return next((each["name"] for each in contexts if (each.get("context") or {}).get("cluster") in own), "")
 
 
-def renamed(existing: Document, ours: Document) -> Document:
+def renamed(existing: Document, ours: Document, lineage: Sequence[bytes] = ()) -> Document:
     """Return ``ours`` under names that are free in the ``existing`` file, or are our cluster's already.
 
     In the second case other settings there (a namespace, a proxy) stay.
@@ -189,7 +195,8 @@ def renamed(existing: Document, ours: Document) -> Document:
     contexts = {each["name"]: each.get("context") or {} for each in _entries(existing, "contexts")}
     our_ca, user_prefix = cluster["cluster"][_CA], str(user["name"]).rpartition("@")[0]
     for name in _names(str(cluster["name"])):
-        if clusters.get(name, {}).get(_CA, our_ca) == our_ca and contexts.get(name, {}).get("cluster", name) == name:
+        their_ca = clusters.get(name, {}).get(_CA, our_ca)
+        if (their_ca == our_ca or _has_any(their_ca, lineage)) and contexts.get(name, {}).get("cluster", name) == name:
             break
     user_name = f"{user_prefix}@{name}"
     taken = contexts.get(name, {}).get("user", user_name) != user_name
@@ -222,6 +229,13 @@ def merged(text: str, ours: Document) -> str | None:
         return text if yaml.load(text, Loader=_Loader) == expected else None
     except yaml.YAMLError:
         return None
+
+
+def _has_any(ca_data: object, certificates_pem: Sequence[bytes]) -> bool:
+    try:
+        return not set(ca.split_bundle(base64.b64decode(str(ca_data)))).isdisjoint(certificates_pem)
+    except ValueError:
+        return False
 
 
 def _names(wanted: str) -> Iterator[str]:

@@ -49,7 +49,7 @@ def rpc_client_unverified() -> ssl.SSLContext:
 def api_server(identity: TlsIdentity) -> ssl.SSLContext:
     context = _server(identity)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.num_tickets = 1  # halves the cost of a client's next connection; TlsStream.peer_subject checks its end
+    context.num_tickets = 1  # halves the cost of a client's next connection; peer_certificate checks its end
     context.set_alpn_protocols(["http/1.1"])
     return context
 

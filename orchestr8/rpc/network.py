@@ -191,8 +191,12 @@ def _drop_when_stalled(tcp: trio.SocketStream) -> None:
 def peer_of(stream: TlsStream, address: str) -> RpcPeer:
     """Return the peer that the verified certificate of the other side names. Only O= of masters and nodes count as
     roles; those of people and programs do not."""
-    name, organizations = stream.peer_subject() or ("", ())
-    return RpcPeer(name=name, roles=frozenset(organizations) & {MASTERS, NODES}, address=address)
+    certificate = stream.peer_certificate()
+    if certificate is None:
+        return RpcPeer("", frozenset(), address)
+    return RpcPeer(
+        certificate.common_name, frozenset(certificate.organizations) & {MASTERS, NODES}, address, certificate
+    )
 
 
 def split_address(address: str) -> tuple[str, int]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Protocol
 
 import trio
 
@@ -18,21 +19,33 @@ __all__ = ["serve"]
 _log = get_logger()
 
 
+class PeerGate(Protocol):
+    """Refuse peers whose certificates TLS takes for good."""
+
+    def refuses(self, peer: RpcPeer) -> bool: ...
+    async def wait_changed(self) -> None: ...
+
+
 async def serve(
     network: Network,
     address: str,
     service: RpcService,
     on_connection: Callable[[RpcConnection], Awaitable[None]] | None = None,
+    gate: PeerGate | None = None,
     *,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve for ever. ``on_connection`` runs beside each connection, for calls back, and is cancelled with it.
 
     A peer without a certificate may use the public methods, send small frames, and stay for RPC_ANONYMOUS_SECONDS.
+    So may one that ``gate`` refuses; when it begins to, the connection ends.
     ``task_status`` is started with the address that was bound.
     """
 
     async def handle(transport: trio.abc.Stream, peer: RpcPeer) -> None:
+        if gate is not None and gate.refuses(peer):
+            _log.warning("certificate refused", peer=peer.name, address=peer.address)
+            peer = RpcPeer(peer.name, frozenset(), peer.address)
         authenticated = bool(peer.roles)
         frame_bytes = limits.RPC_FRAME_BYTES if authenticated else limits.RPC_FRAME_BYTES_BEFORE_LOGIN
         async with open_connection(transport, peer, service, frame_bytes) as connection:
@@ -40,6 +53,8 @@ async def serve(
                 if on_connection is not None:
                     nursery.start_soon(_beside, connection, on_connection)
                 with trio.CancelScope() as patience:
+                    if gate is not None and authenticated:
+                        nursery.start_soon(_end_when_refused, gate, peer, patience)
                     if not authenticated:
                         patience.deadline = trio.current_time() + limits.RPC_ANONYMOUS_SECONDS
                     await connection.wait_closed()
@@ -50,6 +65,12 @@ async def serve(
             )
 
     await network.serve(address, handle, task_status=task_status)
+
+
+async def _end_when_refused(gate: PeerGate, peer: RpcPeer, scope: trio.CancelScope) -> None:
+    while not gate.refuses(peer):
+        await gate.wait_changed()
+    scope.cancel()
 
 
 async def _beside(connection: RpcConnection, on_connection: Callable[[RpcConnection], Awaitable[None]]) -> None:

@@ -11,7 +11,7 @@ Each handler runs in its own task, which is cancelled when the caller cancels or
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 import msgspec
@@ -26,6 +26,17 @@ MASTERS = "system:masters-internal"
 NODES = "system:nodes"
 
 
+class PeerCertificate(msgspec.Struct, frozen=True, cache_hash=True):
+    """Hold what a certificate says that TLS has verified. ``issuer`` is its CA's common name; times are seconds since
+    the epoch."""
+
+    common_name: str
+    organizations: tuple[str, ...] = ()
+    issuer: str = ""
+    not_before: float = 0.0
+    not_after: float = 0.0
+
+
 @dataclass(frozen=True, slots=True)
 class RpcPeer:
     """Identify the process at the other end. A peer without a certificate has no name and no roles."""
@@ -33,6 +44,7 @@ class RpcPeer:
     name: str
     roles: frozenset[str]
     address: str
+    certificate: PeerCertificate | None = field(default=None, compare=False)
 
     @property
     def short_name(self) -> str:

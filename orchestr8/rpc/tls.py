@@ -16,6 +16,7 @@ from typing import Any
 import trio
 
 from orchestr8.clock import Clock
+from orchestr8.rpc.service import PeerCertificate
 
 _READ_BYTES = 64 * 1024
 _PIECE_BYTES = 64 * 1024  # encrypted at once: OpenSSL's buffer keeps its greatest size as long as the connection lives
@@ -86,17 +87,23 @@ class TlsStream(trio.abc.Stream):
     def getpeercert(self) -> dict[str, Any] | None:
         return self._tls.getpeercert()
 
-    def peer_subject(self) -> tuple[str, tuple[str, ...]] | None:
-        """Return common name and organizations of the verified certificate; None without one, or if it has expired.
+    def peer_certificate(self) -> PeerCertificate | None:
+        """Return what the verified certificate says; None without one, or if it has expired.
 
         A client that resumes a session shows no certificate: OpenSSL takes it from the ticket, and checks nothing.
         """
         certificate = self.getpeercert()
-        if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) < Clock().now().timestamp():
+        if not certificate:
             return None
-        subject = [pair for part in certificate.get("subject", ()) for pair in part]
-        name = next((value for key, value in subject if key == "commonName"), "")
-        return name, tuple(value for key, value in subject if key == "organizationName")
+        not_before, not_after = (ssl.cert_time_to_seconds(certificate[key]) for key in ("notBefore", "notAfter"))
+        if not_after < Clock().now().timestamp():
+            return None
+
+        def values(name: str, attribute: str) -> tuple[str, ...]:
+            return tuple(value for part in certificate.get(name, ()) for key, value in part if key == attribute)
+
+        name, issuer = (next(iter(values(each, "commonName")), "") for each in ("subject", "issuer"))
+        return PeerCertificate(name, values("subject", "organizationName"), issuer, not_before, not_after)
 
     # -- receiving ---------------------------------------------------------------------------------------------
     async def receive_some(self, max_bytes: int | None = None) -> bytes:

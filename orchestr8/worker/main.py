@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import functools
 import random
-from collections.abc import Callable
 from pathlib import Path
 
 import trio
@@ -19,9 +18,8 @@ from orchestr8.clock import Clock
 from orchestr8.config import WorkerSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import ConfigError
-from orchestr8.pki import files, join, tls_contexts
-from orchestr8.rpc.connection import connect
-from orchestr8.rpc.network import TlsNetwork, split_address
+from orchestr8.pki import files
+from orchestr8.rpc.network import split_address
 from orchestr8.supervise import Lifetime
 from orchestr8.worker import lifecycle, requirements
 from orchestr8.worker.agent.agent import run_agent
@@ -29,6 +27,7 @@ from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.masters import link
 from orchestr8.worker.dns.server import DnsServer
 from orchestr8.worker.host_control import host_control_service
+from orchestr8.worker.identity import WorkerIdentity
 from orchestr8.worker.network import host_address
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import open_podman
@@ -50,14 +49,14 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     await trio.to_thread.run_sync(functools.partial(requirements.check, own_podman=not worker.podman_socket))
     run_dir = Path(worker.run_dir)
     towards = "" if worker.address else host_address.route_target(split_address(worker.masters[0])[0])
-    network = TlsNetwork(client=tls_contexts.rpc_client(identity.ca_pem, identity))
+    masters = functools.partial(known_masters, folder, worker.masters)
+    own = WorkerIdentity(folder / "pki", identity, masters, clock, chance)
     podman = functools.partial(
         open_podman, worker.podman_socket or f"{worker.run_dir}/podman.sock", patience_seconds=_PODMAN_SECONDS
     )
     with lifecycle.only_worker(run_dir):
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
-            masters = functools.partial(known_masters, folder, worker.masters)
-            nursery.start_soon(_keep_certificate_fresh, folder, identity, network, masters, clock, chance)
+            nursery.start_soon(own.renew_when_due)
             agent = functools.partial(
                 run_agent,
                 AgentSettings(
@@ -79,12 +78,13 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 runtime,
                 KernelNetwork(folder, worker.wireguard_program),
                 DnsServer(chance, lifetime.sockets),
-                network,
+                own.network,
                 clock,
                 chance,
                 state_dir=folder,
                 run_dir=run_dir,
                 instruments=Instruments.of(worker.name, worker=worker),
+                identity=own,
                 host_services=(host_control_service(worker),),
             )
             shutdown = await nursery.start(agent)
@@ -103,30 +103,3 @@ def known_masters(folder: Path, configured: tuple[str, ...]) -> tuple[str, ...]:
     file = folder / link.MASTERS_FILE
     reported = link.load_addresses(file.read_bytes() if file.is_file() else None)
     return tuple(dict.fromkeys((*reported, *configured)))
-
-
-async def _keep_certificate_fresh(
-    folder: Path,
-    identity: files.TlsIdentity,
-    network: TlsNetwork,
-    known_masters: Callable[[], tuple[str, ...]],
-    clock: Clock,
-    chance: random.Random,
-) -> None:
-    """Renew the worker's certificate in time. This also brings back a worker whose certificate ended while it was off:
-    its pods run meanwhile, from its disk."""
-
-    async def renew(old: files.TlsIdentity) -> files.TlsIdentity:
-        masters = await trio.to_thread.run_sync(known_masters)
-        if join.is_expired(old, clock.now()):
-            renewed = await join.renew_expired(masters, old)
-        else:
-            async with connect(network, chance.choice(masters)) as connection:
-                renewed = await join.renew(connection, old)
-        await trio.to_thread.run_sync(files.save_identity, folder / "pki", renewed)
-        return renewed
-
-    def use(renewed: files.TlsIdentity) -> None:
-        network.use(client=tls_contexts.rpc_client(renewed.ca_pem, renewed))
-
-    await join.renew_when_due(identity, renew, use, clock, chance)

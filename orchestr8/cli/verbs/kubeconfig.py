@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 
 import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.local_master import (
-    administrator_binding,
     kubeconfig_document,
     kubeconfig_hints,
+    local_authorities,
     local_master_settings,
     new_administrator,
+    record_issued,
 )
 from orchestr8.client.access import default_kubeconfig
 
@@ -20,14 +22,14 @@ from orchestr8.client.access import default_kubeconfig
 @click.command(
     epilog="""\b
 Examples (on a master, as root):
-  orchestr8 kubeconfig -o ~/.kube/config           for this host and emergencies: nobody can revoke it
+  orchestr8 kubeconfig -o ~/.kube/config           for this host and emergencies: it needs no binding
   orchestr8 kubeconfig --admin jo -o jo.yaml       for somebody who may do all, until you say otherwise
   orchestr8 kubeconfig --viewer jo > jo.yaml       for somebody who may only look
   orchestr8 kubeconfig --user jo --group dev       for somebody whose rights are in roles
   orchestr8 kubeconfig --server https://m1.lan:6443 --server https://m2.lan:6443
 """
 )
-@click.option("--admin", metavar="NAME", help="Make this person an administrator, until the binding is deleted.")
+@click.option("--admin", metavar="NAME", help="Make this person an administrator, until `orchestr8 cert revoke`.")
 @click.option("--viewer", metavar="NAME", help="Let this person read everything except Secrets.")
 @click.option(
     "--user", metavar="NAME", help="Make a certificate for this person, whose rights come from role bindings."
@@ -65,14 +67,14 @@ def kubeconfig(
             subject = new_administrator(settings, admin)
         is_own = file is not None and file.resolve() == default_kubeconfig().resolve()
         document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
-        if admin:
-            binding = administrator_binding(admin)
-            click.echo(f"To revoke these rights:  orchestr8 delete clusterrolebinding {binding}", err=True)
-        elif subject is None and not is_own:
-            click.echo("Nobody can revoke this one. For another person:  orchestr8 kubeconfig --admin NAME", err=True)
+        if subject is not None:
+            record_issued(settings, document)
+            click.echo(f"To withdraw this access:  orchestr8 cert revoke {shlex.quote(subject.name)}", err=True)
+        elif not is_own:
+            click.echo("This one is root's. For another person:  orchestr8 kubeconfig --admin NAME", err=True)
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
-        added = kubeconfig.merge_into_file(file, document, anew=force)
+        added = kubeconfig.merge_into_file(file, document, anew=force, lineage=local_authorities(settings).lineage)
     for line in kubeconfig_hints(added, default_kubeconfig()):
         click.echo(line, err=True)

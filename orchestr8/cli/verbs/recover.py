@@ -24,7 +24,7 @@ from orchestr8.errors import ConfigError
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings
-    from orchestr8.pki import ca
+    from orchestr8.pki.authorities import Authorities
     from orchestr8.raft.files.disk import Disk
     from orchestr8.raft.membership.lost_quorum import SurvivingCopy
     from orchestr8.raft.membership.members import Members
@@ -53,15 +53,15 @@ With more than one survivor: on the one that shows the higher term, then the hig
 def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, config: Path | None) -> None:
     """Make this host's copy the new cluster, when most masters are lost for good."""
     from orchestr8.master.state_lock import exclusive_state
-    from orchestr8.pki import files
+    from orchestr8.pki import authorities
     from orchestr8.raft.files.journal import last_written
     from orchestr8.raft.membership.lost_quorum import check_lost
 
     with reporting_errors(of_api=False):
         settings = local_master_settings(config, data_dir)
         folder = Path(settings.master.data_dir)
-        authority = files.load_authority(folder / "pki")
-        if authority is None:
+        own = authorities.load(folder / "pki")
+        if own is None:
             raise ConfigError(f"{folder}/pki has no cluster CA: run this on a master, as root")
         with exclusive_state(folder):
             _refuse_running(settings)
@@ -75,7 +75,7 @@ def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, con
             check_lost(copy, gone)
             if not force:
                 _refuse_reachable({name: copy.members.addresses[name] for name in gone})
-            backup = _back_up(settings, authority, copy)
+            backup = _back_up(settings, own, copy)
             members = _found_cluster(folder, settings, copy, gone)
     click.echo(f"backup of what was here: {backup}")
     click.echo("\n".join(what_next(copy.me, members, gone)))
@@ -170,7 +170,7 @@ def _decrypted(disk: Disk, folder: Path) -> Disk:
     return EncryptedDisk(disk, EncryptionKeys(folder / "pki", random.SystemRandom()))
 
 
-def _back_up(settings: MasterSettings, authority: ca.Authority, copy: SurvivingCopy) -> Path:
+def _back_up(settings: MasterSettings, own: Authorities, copy: SurvivingCopy) -> Path:
     from orchestr8.backup.create import create_backup_of_stopped_master
     from orchestr8.backup.protocols import BackupLocation
 
@@ -178,7 +178,7 @@ def _back_up(settings: MasterSettings, authority: ca.Authority, copy: SurvivingC
     try:
         return create_backup_of_stopped_master(
             targets,
-            authority,
+            own,
             copy.me,
             copy.state,
             members=copy.members.addresses,

@@ -76,11 +76,19 @@ def create_token(
         raise ConfigError("this kubeconfig does not hold the cluster's CA, which a token pins: fetch one from a master")
     default = join_tokens.WORKER_TTL if role == "worker" else join_tokens.MASTER_TTL
     lifetime = dt.timedelta(seconds=duration_seconds(ttl)) if ttl else default
-    join_token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(cluster.access.ca_pem))
+    join_token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(_servers_ca(cluster, cluster.access.ca_pem)))
     secret = join_tokens.stored(join_token, role=role, uses=uses, expires=dt.datetime.now(dt.UTC) + lifetime, name=name)
     path = cluster.find("secrets").path(join_tokens.NAMESPACE)
     cluster.api.request("POST", path, codec.to_builtins(secret))
     return join_token, lifetime
+
+
+def _servers_ca(cluster: Cluster, trusted_pem: bytes) -> bytes:
+    """Return the CA that the masters show. A kubeconfig that was made during a rotation has two."""
+    if trusted_pem.count(b"BEGIN CERTIFICATE") < 2:
+        return trusted_pem
+    published = cluster.api.get(cluster.find("configmaps").path("kube-system", "kube-root-ca.crt"))
+    return str(published["data"]["ca.crt"]).encode()
 
 
 def rpc_address(cluster: Cluster) -> str:

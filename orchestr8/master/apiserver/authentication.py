@@ -17,6 +17,7 @@ from orchestr8.errors import BadRequest, Unauthenticated
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Identity, Request
 from orchestr8.pki.bearer_tokens import account_groups
+from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS
 from orchestr8.store.view import View
 
@@ -29,7 +30,7 @@ _PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/versio
 
 
 def authenticate(
-    request: Request, verifier: Callable[[str], Identity | None], is_master: Callable[[str], bool] = lambda name: True
+    request: Request, verifier: Callable[[str], Identity | None], is_master: Callable[[str], bool], trust: Trust
 ) -> Identity:
     """Return the identity that sent the request, with its default group. Raises Unauthenticated.
 
@@ -43,6 +44,7 @@ def authenticate(
             raise Unauthenticated("Unauthorized")
         return with_default_group(identity)
     if request.certificate is not None and request.certificate.common_name:
+        trust.check(request.certificate)
         name, groups = request.certificate.common_name, request.certificate.organizations
         if MASTERS in groups and not is_master(name.rpartition(":")[2]):
             raise Unauthenticated(f"{name} is no master of this cluster (any more)")

@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit_log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.names import NameGenerator
-from orchestr8.pki.ca import Authority
+from orchestr8.pki.trust import Trust
 from orchestr8.raft.membership.members import MemberChange as MembersChange
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key, Result, Txn
@@ -76,6 +76,12 @@ class BackupEndpoints(Protocol):
     def metrics(self) -> str: ...
 
 
+class CertificateEndpoints(Protocol):
+    """Serve the paths below /orchestr8/v1/certificates (master/trust/operations.py)."""
+
+    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
+
+
 class Sessions(Protocol):
     """Open streams to workers. Raises Unavailable when no master has a connection to ``node``."""
 
@@ -108,7 +114,7 @@ class TokenVerifier(Protocol):
 class ApiDeps:
     """Hold everything that the API server is given.
 
-    - ``authority`` signs tokens.
+    - ``trust`` has the CAs, which also sign tokens, and refuses revoked certificates.
     - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
     - ``status_fn`` and ``why_fn(namespace, pod)`` return values for JSON; ``why_fn`` raises NotFound.
     - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
@@ -126,7 +132,7 @@ class ApiDeps:
     names: NameGenerator
     clock: Clock
     verifier: TokenVerifier
-    authority: Authority
+    trust: Trust
     masters: ClusterMasters
     status_fn: Callable[[], Awaitable[Any]]
     why_fn: Callable[[str, str], Any]
@@ -140,5 +146,6 @@ class ApiDeps:
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
     doctor_fn: Callable[[], Awaitable[Any]] | None = None
     backups: BackupEndpoints | None = None
+    certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None

@@ -93,7 +93,7 @@ class ApiHandler:
         target: ResourceTarget | None = None
         try:
             with RequestDeadline():
-                identity = authenticate(request, self._deps.verifier, self._deps.is_master)
+                identity = authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
                 request = msgspec.structs.replace(request, identity=identity)
                 is_aggregated = self._aggregator.concerns(request)
@@ -130,11 +130,11 @@ class ApiHandler:
 
     async def run(self) -> None:
         """Check open streams again and again, until cancelled."""
-        await self._reauthorizer.run()
+        await self._reauthorizer.run(self._deps.trust.wait_changed)
 
     def check_before_body(self, request: Request) -> None:
         """Raise Unauthenticated when the body of ``request``, which has not been read yet, is not worth reading."""
-        authenticate(request, self._deps.verifier, self._deps.is_master)
+        authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
 
     # -- resources ------------------------------------------------------------------------------------
 
@@ -194,7 +194,7 @@ class ApiHandler:
         It does not matter that its token has expired in the meantime.
         """
         deps, view = self._deps, self._deps.store.view()
-        identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master)
+        identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master, deps.trust)
         authorization.check(impersonate(identity, request.headers, view), needed, view)
 
     async def _verb(self, request: Request, target: ResourceTarget, verb: str) -> AnyResponse:
@@ -248,7 +248,9 @@ class ApiHandler:
         authenticated_user = request.identity.user
         if not authenticated_user or "impersonate-user" in request.headers:
             try:
-                authenticated_user = authenticate(request, self._deps.verifier, self._deps.is_master).user
+                authenticated_user = authenticate(
+                    request, self._deps.verifier, self._deps.is_master, self._deps.trust
+                ).user
             except Unauthenticated:
                 return response
         deps, id_ = self._deps, self._deps.names.uid()

@@ -13,6 +13,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.rpc.service import PeerCertificate
 
 Headers = tuple[tuple[str, str], ...]
 Send = Callable[[bytes], Awaitable[None]]
@@ -42,11 +43,7 @@ class HttpError(Orchestr8Error):
         self.reason = reason
 
 
-class ClientCertificate(msgspec.Struct, frozen=True):
-    """Hold the subject of a client certificate that TLS has verified."""
-
-    common_name: str
-    organizations: tuple[str, ...] = ()
+ClientCertificate = PeerCertificate
 
 
 class Identity(msgspec.Struct, frozen=True):

@@ -34,6 +34,7 @@ _PATHS = (
     "/openapi/v3",
     "/openid/v1/jwks",
     "/orchestr8/v1/backups",
+    "/orchestr8/v1/certificates",
     "/orchestr8/v1/masters",
     "/orchestr8/v1/status",
     "/orchestr8/v1/volumes",
@@ -75,6 +76,8 @@ class PathHandler:
             return await hosts.forecast_moves(self._deps, request)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
             return _json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
+        if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:
+            return await self._deps.certificates.answer(request, parts[3:], identity)
         if attributes.verb != "get":
             raise NotFound(NO_SUCH_RESOURCE)
         match parts:

@@ -126,8 +126,7 @@ class HttpServer:
         with self._strangers.accept(remote, limits.HTTP_UNAUTHENTICATED_CONNECTIONS) as on_authenticated:
             stream = TlsStream(tcp, tls, server_side=True)
             if await self._handshake(stream):
-                subject = stream.peer_subject()
-                await self.serve(stream, ClientCertificate(*subject) if subject else None, remote, on_authenticated)
+                await self.serve(stream, stream.peer_certificate(), remote, on_authenticated)
 
     async def _handshake(self, stream: TlsStream) -> bool:
         """Return whether the handshake has succeeded; otherwise the connection is closed."""

@@ -18,7 +18,8 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
-from orchestr8.pki.ca import Authority
+from orchestr8.master.trust import record
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Update, Write
 from orchestr8.store.view import Change, View
@@ -61,18 +62,18 @@ class InitialObjects:
 
 
 class RootCertificate:
-    """Publishes the cluster's CA certificate in every namespace, as the ConfigMap by which pods verify the API.
+    """Publishes the cluster's CA certificates in every namespace, as the ConfigMap by which pods verify the API.
 
     Source: Kubernetes, "Projected Volumes" and "Managing Service Accounts" (kube-root-ca.crt).
     """
 
     @staticmethod
-    def decide(view: View, key: Key, now: Moment, authority: Authority | None) -> Plan:
+    def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
         """Plan the ConfigMap of one namespace."""
         namespace = view.get(Namespace, "", key.name)
-        if authority is None or namespace is None or namespace.metadata.deletion_timestamp is not None:
+        if trust is None or namespace is None or namespace.metadata.deletion_timestamp is not None:
             return NOTHING
-        stored, data = view.get(ConfigMap, key.name, ROOT_CA), {ROOT_CA_ENTRY: authority.certificate_pem.decode()}
+        stored, data = view.get(ConfigMap, key.name, ROOT_CA), {ROOT_CA_ENTRY: trust.authorities.bundle_pem.decode()}
         if stored is None:
             return Plan((Create(ConfigMap(metadata=ObjectMeta(name=ROOT_CA, namespace=key.name), data=data)),))
         return NOTHING if stored.data == data else Plan((Update(msgspec.structs.replace(stored, data=data)),))
@@ -81,6 +82,8 @@ class RootCertificate:
     def affected(change: Change, view: View) -> Iterator[Key]:
         if change.key.kind == "Namespace":
             yield change.key
+        elif change.key == record.KEY:
+            yield from RootCertificate.all_keys(view)
         elif change.key.name == ROOT_CA:
             yield Key("Namespace", "", change.key.namespace)
 

@@ -15,8 +15,9 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
+from orchestr8.master.trust import record
 from orchestr8.pki import front_proxy
-from orchestr8.pki.ca import Authority
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Update, Write
 from orchestr8.store.view import Change, View
@@ -32,19 +33,20 @@ _READER = Role(
         ),
     ),
 )
-_FOLLOWED = frozenset({_KEY, key_of(_READER), Key("Namespace", "", _KEY.namespace)})
+_FOLLOWED = frozenset({_KEY, key_of(_READER), Key("Namespace", "", _KEY.namespace), record.KEY})
 
 
-def decide(view: View, key: Key, now: Moment, authority: Authority | None) -> Plan:
+def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
     """Plan the ConfigMap and the Role; ``key`` is always the same."""
-    if authority is None or view.get(Namespace, "", _KEY.namespace) is None:
+    if trust is None or view.get(Namespace, "", _KEY.namespace) is None:
         return NOTHING
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
         return Plan(wake_at=wake_at)
+    trusted = trust.authorities.trusted
     data = {
-        "client-ca-file": authority.certificate_pem.decode(),
+        "client-ca-file": trust.authorities.bundle_pem.decode(),
         "requestheader-allowed-names": f'["{front_proxy.CLIENT_NAME}"]',
-        "requestheader-client-ca-file": front_proxy.identity(authority).ca_pem.decode(),
+        "requestheader-client-ca-file": "".join(front_proxy.identity(each).ca_pem.decode() for each in trusted),
         "requestheader-extra-headers-prefix": '["X-Remote-Extra-"]',
         "requestheader-group-headers": '["X-Remote-Group"]',
         "requestheader-uid-headers": '["X-Remote-Uid"]',

@@ -55,7 +55,7 @@ from orchestr8.master.controllers.failure_detector import FailureDetector
 from orchestr8.master.controllers.ingress import controller as ingress
 from orchestr8.master.controllers.service_addresses import ServiceRanges
 from orchestr8.names import NameGenerator
-from orchestr8.pki.ca import Authority
+from orchestr8.pki.trust import Trust
 
 _OF_STATEFUL_SETS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
 _OF_DAEMON_SETS = ("DaemonSet", "Pod", "ControllerRevision", "Node")
@@ -67,14 +67,14 @@ _STORAGE = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", 
 class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what controllers take from config.MasterSettings; the same on every master.
 
-    ``authority``: the cluster's CA.
+    ``trust``: the cluster's CAs.
     """
 
     cluster_cidr: str = "10.70.0.0/16"
     service_cidr: str = "10.96.0.0/16"
     node_port_range: str = "30000-32767"
     eviction_seconds: int = limits.EVICTION_SECONDS
-    authority: Authority | None = None
+    trust: Trust | None = None
 
 
 def controllers(
@@ -90,14 +90,15 @@ def controllers(
             cluster_defaults.RootCertificate,
             "Namespace",
             "ConfigMap",
-            authority=settings.authority,
+            "Secret",
+            trust=settings.trust,
         ),
         _of(
             "token-controller",
             service_account_tokens,
             "Secret",
             "ServiceAccount",
-            authority=settings.authority,
+            trust=settings.trust,
             names=names,
         ),
         _of("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
@@ -155,7 +156,8 @@ def controllers(
             "Namespace",
             "ConfigMap",
             "Role",
-            authority=settings.authority,
+            "Secret",
+            trust=settings.trust,
         ),
         _of("garbage-collector", garbage_collector),
         _of("namespace-controller", namespaces),

@@ -2,7 +2,7 @@
 
 The user who creates one names an account in its annotation; the token, the CA certificate and the namespace are filled
 in. The token is good until the Secret or the account goes, and the Secret goes with the account. One whose account does
-not exist yet waits for it.
+not exist yet waits for it. A rotation of the CA replaces the token.
 
 Source: Kubernetes, "Service Accounts" (manually create a long-lived API token).
 """
@@ -19,8 +19,10 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.master import service_accounts
 from orchestr8.master.controllers import Moment
+from orchestr8.master.trust import record
 from orchestr8.names import NameGenerator
-from orchestr8.pki.ca import Authority
+from orchestr8.pki import bearer_tokens
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove, Update
 from orchestr8.store.view import Change, View
@@ -28,10 +30,10 @@ from orchestr8.store.view import Change, View
 _ACCOUNT, _UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 
 
-def decide(view: View, key: Key, now: Moment, authority: Authority | None, names: NameGenerator) -> Plan:
+def decide(view: View, key: Key, now: Moment, trust: Trust | None, names: NameGenerator) -> Plan:
     secret = view.get(Secret, key.namespace, key.name)
     if (
-        authority is None
+        trust is None
         or secret is None
         or secret.type != SERVICE_ACCOUNT_TOKEN_SECRET
         or secret.metadata.deletion_timestamp is not None
@@ -41,8 +43,15 @@ def decide(view: View, key: Key, now: Moment, authority: Authority | None, names
     account, uid = view.get(ServiceAccount, key.namespace, annotations.get(_ACCOUNT, "")), annotations.get(_UID)
     if uid and (account is None or account.metadata.uid != uid):
         return Plan((Remove(secret),))
-    if account is None or (uid and "token" in secret.data):
+    if account is None:
         return NOTHING
+    own, authority = trust.authorities, trust.authorities.signer
+    token = secret.data.get("token") if uid else None
+    if token is not None and not own.generation:
+        return NOTHING
+    if token is not None and bearer_tokens.named_key_id(token) == bearer_tokens.key_id(authority.key.public_key()):
+        data = secret.data | {"ca.crt": own.bundle_pem}
+        return NOTHING if data == secret.data else Plan((Update(msgspec.structs.replace(secret, data=data)),))
     remaining = authority.certificate.not_valid_after_utc - now.wall
     spec = TokenRequestSpec(
         expiration_seconds=int(remaining.total_seconds()),
@@ -50,7 +59,7 @@ def decide(view: View, key: Key, now: Moment, authority: Authority | None, names
     )
     added_data = {
         "token": service_accounts.issue(authority, account, spec, view, now.wall, names.uid()).token.encode(),
-        "ca.crt": authority.certificate_pem,
+        "ca.crt": own.bundle_pem,
         "namespace": key.namespace.encode(),
     }
     filled = msgspec.structs.replace(secret, data=secret.data | added_data)
@@ -58,6 +67,9 @@ def decide(view: View, key: Key, now: Moment, authority: Authority | None, names
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
+    if change.key == record.KEY:
+        secrets = (each for each in view.list(Secret) if each.type == SERVICE_ACCOUNT_TOKEN_SECRET)
+        yield from (Key("Secret", each.metadata.namespace, each.metadata.name) for each in secrets)
     if change.key.kind == "Secret":
         yield change.key
         return

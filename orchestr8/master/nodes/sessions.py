@@ -39,6 +39,9 @@ _WORKER_STREAMS = (
     "host.check",
     "host.control",
     "kubelet.get",
+    "kubelet.forget_clients",
+    "pki.certificate",
+    "pki.trust",
 )
 _REDIAL_SECONDS_MAX = 5.0
 _ASK_SECONDS = 2.0

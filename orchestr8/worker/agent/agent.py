@@ -58,6 +58,7 @@ from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.shutdown import Shutdown
 from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
 from orchestr8.worker.agent.node.status import NodeStatusManager
+from orchestr8.worker.agent.node.trust import NodeIdentity, NodeTrust
 from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.pods import runtime_events
@@ -91,6 +92,7 @@ async def run_on(
     clock: Clock,
     random: Random,
     on_heartbeat: Callable[[Heartbeat | None], None] = lambda beat: None,
+    identity: NodeIdentity | None = None,
     host_services: Sequence[RpcService] = (),
     instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
@@ -233,6 +235,7 @@ async def run_on(
         service.include(blob_service(host.blobs, loader.received))
         if instruments is not None:
             service.include(examination_service(context, instruments, pod_network, link.addresses))
+        service.include(NodeTrust(host, identity, kubelet_server, tokens.tokens, tasks, connection).service)
         for each in (kubelet_paths.service, *host_services):
             service.include(each)
         session = Session(
@@ -317,6 +320,7 @@ async def run_agent(
     *,
     state_dir: Path,
     run_dir: Path,
+    identity: NodeIdentity | None = None,
     host_services: Sequence[RpcService] = (),
     instruments: Instruments | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
@@ -340,6 +344,7 @@ async def run_agent(
             clock=clock,
             random=random,
             on_heartbeat=thread.sent,
+            identity=identity,
             host_services=host_services,
             instruments=instruments,
             task_status=task_status,

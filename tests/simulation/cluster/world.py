@@ -8,6 +8,7 @@ agent's run_on, started, killed and started again on the same disk.
 from __future__ import annotations
 
 import datetime as dt
+import errno
 import functools
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
@@ -27,9 +28,12 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.main import MasterContext, serve_master
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.revocations import Revocations
+from orchestr8.pki.trust import Trust
 from orchestr8.raft.membership.rejoin import run_and_reopen
 from orchestr8.raft.store import ReplicatedStore
-from orchestr8.rpc.service import MASTERS, NODES
+from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
 from orchestr8.store.command import Key
 from orchestr8.supervise import Lifetime
 from orchestr8.worker.agent.agent import run_on
@@ -65,12 +69,36 @@ class SteppedClock(Clock):
         return super().now() + dt.timedelta(seconds=self.step_seconds)
 
 
+class SimKeyFolder:
+    """Keep what a master has in its key folder. While ``is_full`` nothing can be written."""
+
+    def __init__(self) -> None:
+        self.authorities = Authorities(authority())
+        self.revoked: Revocations = {}
+        self.certificate = PeerCertificate("a master")
+        self.is_full = False
+
+    async def use_authorities(self, authorities: Authorities) -> None:
+        await self._write()
+        self.authorities = authorities
+
+    async def save_revocations(self, revoked: Revocations) -> None:
+        await self._write()
+        self.revoked = revoked
+
+    async def _write(self) -> None:
+        await trio.sleep(0.01)
+        if self.is_full:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+
 class SimMaster:
     """Run one master, whose disk outlives its process."""
 
     def __init__(self, world: World, name: str) -> None:
         self.name = name
         self.disk = SimDisk(world.random)
+        self.keys = SimKeyFolder()
         self.deps: ApiDeps | None = None
         self.clock = SteppedClock(EPOCH_SECONDS)
         self._world = world
@@ -110,6 +138,7 @@ class SimMaster:
             world.random,
             ping=ping,
             instruments=world.instruments(self.name),
+            key_folder=self.keys,
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -123,8 +152,10 @@ class SimMaster:
             finally:
                 self.deps = None
 
+        trust = Trust(self.keys.authorities, self.keys.revoked)
+
         async def live() -> None:
-            await serve_master(settings, ground, authority(), Lifetime(lambda **fields: None), api=api)
+            await serve_master(settings, ground, trust, Lifetime(lambda **fields: None), api=api)
 
         api_is_up: list[bool] = []
         started = task_status

@@ -19,6 +19,8 @@ from orchestr8.clock import Clock
 from orchestr8.config import BackupSection, NetworkSection
 from orchestr8.errors import Orchestr8Error, Unavailable, from_code
 from orchestr8.names import NameGenerator
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Result, StageChunk, SwapState, Txn, encode_batch
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
@@ -112,7 +114,7 @@ def keeper(
     return BackupManager(
         store,
         place,
-        build.authority(),
+        Trust(Authorities(build.authority())),
         me,
         clock=clock or FixedClock(build.NOW),
         names=NameGenerator(chance),

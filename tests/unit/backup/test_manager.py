@@ -17,6 +17,7 @@ from orchestr8 import limits
 from orchestr8.backup import archive, create, folder, manager, recovery_keys
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, CorruptState, NotFound, Unavailable
+from orchestr8.pki.authorities import Authorities
 from tests.unit.backup import build
 from tests.unit.backup.build import KEY, OTHER_KEY
 from tests.unit.backup.master import FixedClock, LocalStore, keeper, with_kube_system
@@ -278,7 +279,7 @@ async def test_copies_follow_and_a_place_that_is_missing_is_a_warning_only(tmp_p
     async with at_work(mine):
         await until(lambda: list(nas.rglob("*.o8b")) and len(mine.status.copies) == 2)
         (copy,) = nas.rglob("*.o8b")
-        assert copy.parent == nas / mine.cluster[:16] / "m1"
+        assert copy.parent == nas / mine.clusters[0][:16] / "m1"
         await until(lambda: archive.verify(copy, mine.key_sync.keys).header.reason == "first")
         (warning,) = warnings(mine.status, build.NOW)
         assert "not-mounted" in warning and "mount it" in warning
@@ -319,7 +320,7 @@ async def test_a_stopped_masters_state_is_backed_up_with_its_key_or_a_new_one(tm
     run(state, txn(put(config_map("more"))))
     path = create.create_backup_of_stopped_master(
         mine._location,
-        build.authority(),
+        Authorities(build.authority()),
         "m1",
         state,
         members={"m1": "10.0.0.1:7443"},

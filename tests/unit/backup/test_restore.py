@@ -28,6 +28,7 @@ class Stand:
         recovery_keys.save(folder / "m1" / "pki", [KEY])
         self.store = LocalStore()
         self.keeper: BackupManager = keeper(folder, self.store)
+        self.clusters = self.keeper.clusters
         self.told: list[RestoreStep] = []
         self.names = NameGenerator(random.Random(1))
         self.masters: Orchestr8Error | None = None
@@ -44,7 +45,7 @@ class Stand:
             self.store,
             path,
             keys or self.keeper.key_sync.keys,
-            cluster=self.keeper.cluster,
+            clusters=self.clusters,
             check_masters=check,
             before=lambda: self.keeper.before_restore(path.name),
             names=self.names,
@@ -112,7 +113,7 @@ async def test_what_is_damaged_sealed_otherwise_or_anothers_is_refused_before_an
         await stand.restore(cut)
     with pytest.raises(BadRequest, match="recovery-key"):
         await stand.restore(path, OTHER_KEY)
-    stand.keeper.cluster = "f" * 64
+    stand.clusters = ["f" * 64]
     with pytest.raises(Conflict, match="another cluster"):
         await stand.restore(path)
     assert (stand.store.revision, stand.keeper.folder.names()) == (revision, made)

@@ -19,8 +19,10 @@ from orchestr8.clock import Clock
 from orchestr8.errors import Unavailable
 from orchestr8.names import system_name_generator, with_port
 from orchestr8.pki import ca, certificates, files, join, tls_contexts
+from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.join_tokens import BootstrapTokens
+from orchestr8.pki.trust import Trust
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
 from tests.unit.pki.identities import today
@@ -182,12 +184,14 @@ class Founders(dict):
 def desk_of(folder, members, now=None):
     """A master's desk that serves joins, in a thread, before there is a quorum. ``now``: by its clock."""
     authority = files.load_authority(folder / "pki")
-    identity = join.master_identity(folder / "pki", authority, "m1", ["127.0.0.1"], now or today())
+    identity = join.master_identity(folder / "pki", Authorities(authority), "m1", ["127.0.0.1"], now or today())
     tls = TlsNetwork(
         client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
     )
     bootstrap = BootstrapTokens(folder / "bootstrap-tokens")
-    desk = CertificateService(authority, Founders(members), NoQuorum(), Clock(), system_name_generator(), bootstrap)
+    desk = CertificateService(
+        Trust(Authorities(authority)), Founders(members), NoQuorum(), Clock(), system_name_generator(), bootstrap
+    )
     started = threading.Event()
     shared = {}
 

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from orchestr8.errors import BadRequest, CorruptState, Unauthenticated
 from orchestr8.pki import bearer_tokens, ca, certificates, kubeconfig, tls_contexts
+from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.files import load_authority, load_identity, save_authority, save_identity, write_private
 from orchestr8.pki.join import due_at, is_expired, master_identity
 from tests.unit.pki.identities import NOW, identity
@@ -88,8 +89,7 @@ REQUEST = certificates.signing_request(REQUEST_KEY, certificates.node("w1"))
 
 def test_a_certificate_of_another_ca_was_not_issued_here():
     other = identity(ca.create(NOW), certificates.node("w1"), NOW)
-    with pytest.raises(Unauthenticated, match="not issued by the cluster's CA"):
-        ca.check_issued(AUTHORITY.certificate, ca.certificate_from_pem(other.certificate_pem))
+    assert not ca.is_issued_by(AUTHORITY.certificate, ca.certificate_from_pem(other.certificate_pem))
 
 
 def test_a_ca_with_the_key_of_another_does_not_load():
@@ -114,29 +114,29 @@ def test_what_is_saved_is_loaded_and_keys_are_private(tmp_path):
 
 
 def test_a_master_keeps_its_identity_until_it_is_due(tmp_path):
-    first = master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW)
-    assert master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW + 50 * DAY) == first
-    assert master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW + 61 * DAY) != first
+    first = master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
+    assert master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW + 50 * DAY) == first
+    assert master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW + 61 * DAY) != first
 
 
 @pytest.mark.parametrize("days", [100, 1000], ids=lambda d: f"off for {d} days")
 def test_a_master_that_was_off_makes_itself_a_new_identity(tmp_path, days):
-    old = master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW)
+    old = master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
     later = NOW + days * DAY
     assert is_expired(old, later)
-    assert not is_expired(master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], later), later)
+    assert not is_expired(master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], later), later)
 
 
 def test_a_master_whose_new_identity_was_cut_short_makes_another(tmp_path):
     """The key is written first, so a power cut can leave it beside the previous certificate."""
-    master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW)
+    master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
     write_private(tmp_path / "tls.key", ca.key_to_pem(ca.new_key()))
-    tls_contexts.rpc_server(master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW))
+    tls_contexts.rpc_server(master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW))
 
 
 def test_a_master_with_another_address_gets_another_certificate(tmp_path):
-    master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.1"], NOW)
-    moved = master_identity(tmp_path, AUTHORITY, "m1", ["10.0.0.99"], NOW)
+    master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.1"], NOW)
+    moved = master_identity(tmp_path, Authorities(AUTHORITY), "m1", ["10.0.0.99"], NOW)
     assert "10.0.0.99" in certificates.read(moved.certificate_pem).addresses
 
 
@@ -158,22 +158,23 @@ def test_contexts_speak_only_what_they_should():
 
 # -- bearer tokens ------------------------------------------------------------------------------------------
 
+TRUSTED = (AUTHORITY.certificate,)
 WHO = bearer_tokens.BearerToken("jo", ("orchestr8:viewers",))
 
 
 def test_a_bearer_token_names_its_user_until_it_ends():
     text = bearer_tokens.sign(AUTHORITY, WHO, NOW, DAY)
-    assert bearer_tokens.verify(AUTHORITY.certificate, text, NOW + DAY / 2) == WHO
+    assert bearer_tokens.verify(TRUSTED, text, NOW + DAY / 2) == WHO
     with pytest.raises(Unauthenticated, match="has expired"):
-        bearer_tokens.verify(AUTHORITY.certificate, text, NOW + DAY)
+        bearer_tokens.verify(TRUSTED, text, NOW + DAY)
 
 
 def test_a_bearer_token_of_another_cluster_is_refused():
     other = ca.create(NOW)
     text = bearer_tokens.sign(other, WHO, NOW, DAY)
-    assert bearer_tokens.verify(other.certificate, text, NOW) == WHO  # it is remembered for its own cluster only
+    assert bearer_tokens.verify((other.certificate,), text, NOW) == WHO  # it is remembered for its own cluster only
     with pytest.raises(Unauthenticated):
-        bearer_tokens.verify(AUTHORITY.certificate, text, NOW)
+        bearer_tokens.verify(TRUSTED, text, NOW)
 
 
 def test_a_token_of_a_service_account_says_what_kubernetes_says():
@@ -182,7 +183,7 @@ def test_a_token_of_a_service_account_says_what_kubernetes_says():
     )
     who = bearer_tokens.service_account(account, ("vault",), "id-1")
     text = bearer_tokens.sign(AUTHORITY, who, NOW, DAY)
-    assert bearer_tokens.verify(AUTHORITY.certificate, text, NOW) == who
+    assert bearer_tokens.verify(TRUSTED, text, NOW) == who
     at = int(NOW.timestamp())
     assert bearer_tokens.read_claims(AUTHORITY.certificate, text, dict) == {
         "iss": bearer_tokens.ISSUER,
@@ -206,7 +207,7 @@ TOKEN = bearer_tokens.sign(AUTHORITY, WHO, NOW, DAY)
 @given(st.text(max_size=100) | st.tuples(st.text(max_size=9), st.text(max_size=9), st.text(max_size=99)).map(".".join))
 def test_no_text_is_taken_for_a_bearer_token(text):
     with pytest.raises(Unauthenticated):
-        bearer_tokens.verify(AUTHORITY.certificate, text, NOW)
+        bearer_tokens.verify(TRUSTED, text, NOW)
 
 
 @settings(max_examples=100)
@@ -215,7 +216,7 @@ def test_a_bearer_token_with_a_changed_claim_is_refused(position, character):
     changed = TOKEN[:position] + character + TOKEN[position + 1 :]
     assume(changed != TOKEN)
     with pytest.raises(Unauthenticated):
-        bearer_tokens.verify(AUTHORITY.certificate, changed, NOW)
+        bearer_tokens.verify(TRUSTED, changed, NOW)
 
 
 def test_an_algorithm_named_in_the_token_changes_nothing():
@@ -223,7 +224,7 @@ def test_an_algorithm_named_in_the_token_changes_nothing():
     head = base64.urlsafe_b64encode(b'{"alg":"none","typ":"JWT"}').rstrip(b"=").decode()
     for text in (f"{head}.{body}.", f"{head}.{body}.{signature}"):
         with pytest.raises(Unauthenticated):
-            bearer_tokens.verify(AUTHORITY.certificate, text, NOW)
+            bearer_tokens.verify(TRUSTED, text, NOW)
 
 
 def test_a_kubeconfig_names_every_master_and_loads_as_one_person():

@@ -22,14 +22,16 @@ from orchestr8.errors import (
 )
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca, certificates, join, join_tokens, signers, tls_contexts
+from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.files import TlsIdentity
 from orchestr8.pki.join import renew_when_due
 from orchestr8.pki.join_tokens import BootstrapTokens
+from orchestr8.pki.trust import Trust
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
-from orchestr8.rpc.service import MASTERS, NODES, RpcPeer
+from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
 from tests.unit.pki.identities import identity, today
@@ -97,6 +99,7 @@ class Cluster:
         self.clock = Clock()
         self.authority = ca.create(today())
         self.sha256 = ca.spki_sha256(self.authority.certificate_pem)
+        self.trust = Trust(Authorities(self.authority))
         self.store = StateOfOne()
         self.bootstrap = BootstrapTokens(tmp_path)
         self.members = Roster(m1="10.0.0.1:7443", m2="10.0.0.2:7443")
@@ -105,7 +108,7 @@ class Cluster:
 
     def another_desk(self) -> CertificateService:
         names = NameGenerator(self.random)
-        return CertificateService(self.authority, self.members, self.store, self.clock, names, self.bootstrap)
+        return CertificateService(self.trust, self.members, self.store, self.clock, names, self.bootstrap)
 
     def token(self, role="worker", uses=1, life=dt.timedelta(hours=1), name="") -> join_tokens.JoinToken:
         token = join_tokens.new(self.random, self.sha256)
@@ -357,7 +360,7 @@ async def test_a_renewed_certificate_that_is_due_at_once_does_not_spin(autojump_
         return stale
 
     with trio.move_on_after(86_400):
-        await renew_when_due(stale, renew, lambda new: None, clock, random.Random(3))
+        await renew_when_due(stale, renew, clock, random.Random(3))
     assert len(asked) == 24
 
 
@@ -365,7 +368,7 @@ async def test_a_running_daemon_renews_at_two_thirds_and_tries_again_when_nobody
     epoch = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
     clock = Clock(epoch.timestamp())
     authority = ca.create(epoch)
-    renewed_on, used = [], []
+    renewed_on = []
 
     async def renew(old):
         renewed_on.append((clock.now() - epoch).days)
@@ -375,7 +378,39 @@ async def test_a_running_daemon_renews_at_two_thirds_and_tries_again_when_nobody
 
     first = identity(authority, certificates.node("w1"), epoch)
     with trio.move_on_after(100 * 86_400):
-        await renew_when_due(first, renew, used.append, clock, random.Random(3))
-    assert len(used) == 1
+        await renew_when_due(first, renew, clock, random.Random(3))
+    assert len(renewed_on) == 2
     assert renewed_on[0] == renewed_on[1]
     assert 59 <= renewed_on[0] <= 66
+
+
+async def test_only_the_pinned_one_of_several_offered_cas_is_trusted(cluster, nursery):
+    other = ca.create(today())
+
+    async def offer(peer, params):
+        return {"ca_pem": cluster.authority.certificate_pem + other.certificate_pem}
+
+    master = identity(other, certificates.master("m1", []))
+    network = TlsNetwork(client=tls_contexts.rpc_client(master.ca_pem), server=tls_contexts.rpc_server(master))
+    address = await nursery.start(serve, network, "127.0.0.1:0", RpcService({"pki.ca": offer}, public=["pki.ca"]))
+    with pytest.raises(Unauthenticated, match="not a master of this cluster"):
+        await join.join_as_worker([address], cluster.token(), "w1")
+
+
+async def test_hosts_join_during_a_rotation_with_a_token_from_before(cluster):
+    worker_token, master_token = cluster.token(), cluster.token("master")
+    own = cluster.trust.authorities.begun(ca.create(today(), is_successor=True), 1).at_step(Step.SIGN)
+    cluster.trust.use(own, {})
+    worker = (await join.join_as_worker([cluster.address], worker_token, "w1")).identity
+    assert (worker.ca_pem, certificates.as_peer(worker.certificate_pem).issuer) == (own.bundle_pem, own.newest.name)
+    master = await join.join_as_master([cluster.address], master_token, "m2", ["10.0.0.2"], address="10.0.0.2:7443")
+    assert master.authority.key_pem == cluster.authority.key_pem, "with it the others let it in, and give it the rest"
+
+
+async def test_a_revoked_node_does_not_renew_and_may_join_again(cluster):
+    before = (await join.join_as_worker([cluster.address], cluster.token(), "w1")).identity
+    cluster.trust.use(cluster.trust.authorities, {"system:node:w1": int(today().timestamp())})
+    with pytest.raises(Unauthenticated, match="was revoked"):
+        await join.renew_expired([cluster.address], before)
+    after = (await join.join_as_worker([cluster.address], cluster.token(), "w1")).identity
+    assert not cluster.trust.is_revoked(certificates.as_peer(after.certificate_pem))

@@ -190,3 +190,14 @@ def made_at_random(chance: random.Random) -> str:
     parts += ["kind: Config\n", "current-context: n0\n", "preferences:\n  colors: true\n", "extensions: [{name: z}]\n"]
     chance.shuffle(parts)
     return "".join(parts[: chance.randrange(2, 8)]).rstrip("\n") + chance.choice(["", "\n", "\n# the end\n"])
+
+
+def test_the_entry_from_before_a_rotation_is_replaced(tmp_path: Path) -> None:
+    file, lineage = tmp_path / "config", (AUTHORITY.certificate_pem, OTHER.certificate_pem)
+    kubeconfig.merge_into_file(file, ours())
+    during = kubeconfig.document(OTHER, certificates.admin(), SERVERS, NOW, trusted_pem=b"".join(lineage))
+    for document in (during, ours(authority=OTHER)):
+        kubeconfig.merge_into_file(file, document, lineage=lineage)
+        assert yaml.safe_load(file.read_text()) == document
+    kubeconfig.merge_into_file(file, during, lineage=lineage)
+    assert kubeconfig.remove_cluster(file, OTHER.certificate_pem) == "" and not file.exists()

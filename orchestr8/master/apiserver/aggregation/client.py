@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import ssl
 from collections.abc import Iterable
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from weakref import WeakValueDictionary
 
 import h11
@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified
 from orchestr8.master.apiserver.verbs.proxy.headers import pod_request_headers, quote_path
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 from orchestr8.pki import front_proxy, tls_contexts
+from orchestr8.pki.ca import Authority
 from orchestr8.pki.files import TlsIdentity
 
 # Who asks for discovery documents; servers know Kubernetes' aggregator by this name.
@@ -90,7 +91,9 @@ class ExtensionClient:
         if watch and not limiter.available_tokens:
             raise TooManyRequests(f"this master passes on {most} watches and WebSockets to {name} at most: close some")
         try:
-            tls = _tls(self._identity, spec.ca_bundle, bool(spec.insecure_skip_tls_verify))
+            tls = _tls(
+                _identity(self._deps.trust.authorities.server), spec.ca_bundle, bool(spec.insecure_skip_tls_verify)
+            )
             with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:
                 opening = connect_to_service(self._deps, service.namespace or "", service.name or "", service.port or 0)
                 async with limiter, opening as plain:
@@ -106,9 +109,10 @@ class ExtensionClient:
             reason = str(error.__cause__ or error) or type(error).__name__
             raise unavailable(f"error trying to reach service: {reason}") from error
 
-    @cached_property
-    def _identity(self) -> TlsIdentity:
-        return front_proxy.identity(self._deps.authority)
+
+@lru_cache(1)
+def _identity(authority: Authority) -> TlsIdentity:
+    return front_proxy.identity(authority)
 
 
 @lru_cache(_CACHED_CONTEXTS)

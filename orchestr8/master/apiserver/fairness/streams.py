@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import msgspec
@@ -86,10 +86,11 @@ class StreamReauthorizer:
 
         return msgspec.structs.replace(response, run=bounded)
 
-    async def run(self) -> None:
-        """Check all streams every few seconds, until cancelled; other tasks run in between."""
+    async def run(self, wait_changed: Callable[[], Awaitable[None]]) -> None:
+        """Check all streams every few seconds and when trust changes, until cancelled; other tasks run in between."""
         while True:
-            await trio.sleep_until(next_tick(RECHECK_SECONDS))
+            with trio.move_on_at(next_tick(RECHECK_SECONDS)):
+                await wait_changed()
             for each in list(self._open):
                 each.recheck()
                 await trio.lowlevel.checkpoint()

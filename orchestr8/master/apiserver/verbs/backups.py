@@ -106,7 +106,7 @@ class BackupHandler:
                     self.keeper.store,
                     path,
                     keys,
-                    cluster=self.keeper.cluster,
+                    clusters=self.keeper.clusters,
                     check_masters=self._peers.check_restore,
                     before=lambda: self.keeper.before_restore(spare=path.name),
                     names=self._names,

@@ -34,7 +34,7 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.objects import patch_type
 from orchestr8.master.apiserver.verbs.options import write_options
 from orchestr8.pki import signers
-from orchestr8.pki.ca import Authority
+from orchestr8.pki.trust import Trust
 from orchestr8.store.view import View
 
 _FINAL = (*DECISIONS, "Failed")
@@ -54,7 +54,7 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
         new = codec.from_builtins(target.kind.kind, bodies.as_object(value))
         check_preconditions(target, old, new)
         check_signer("approve", old, request.identity, view)
-        decided = with_decision(old, new.status.conditions, deps.authority, now)
+        decided = with_decision(old, new.status.conditions, deps.trust, now)
         if decided is old and new.metadata.annotations == old.metadata.annotations:
             return decided
         decided = with_metadata(decided, annotations=new.metadata.annotations)
@@ -69,7 +69,7 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
 def with_decision(
     old: CertificateSigningRequest,
     conditions: tuple[CertificateSigningRequestCondition, ...],
-    authority: Authority,
+    trust: Trust,
     now: dt.datetime,
 ) -> CertificateSigningRequest:
     """Return the request with these conditions, or ``old`` itself when nothing is new.
@@ -90,7 +90,7 @@ def with_decision(
     is_due = "Approved" in wanted.keys() - final.keys() and "Failed" not in wanted
     if not is_due or old.spec.signer_name not in signers.SIGNERS:
         return new
-    return msgspec.structs.replace(new, status=_signed(new, authority, now))
+    return msgspec.structs.replace(new, status=_signed(new, trust, now))
 
 
 def _completed(
@@ -107,9 +107,7 @@ def _refuse(why: str) -> NoReturn:
     raise Invalid(f"status.conditions: {message}", (Cause("status.conditions", message),))
 
 
-def _signed(
-    request: CertificateSigningRequest, authority: Authority, now: dt.datetime
-) -> CertificateSigningRequestStatus:
+def _signed(request: CertificateSigningRequest, trust: Trust, now: dt.datetime) -> CertificateSigningRequestStatus:
     """Return the status with the certificate, or with the reason why it cannot be issued."""
     spec = request.spec
     try:
@@ -124,5 +122,7 @@ def _signed(
             last_transition_time=now,
         )
         return msgspec.structs.replace(request.status, conditions=(*request.status.conditions, failed))
-    certificate = signers.issue(authority, spec.request, spec.usages, spec.expiration_seconds, now)
+    authority = trust.authorities.server if spec.signer_name == signers.KUBELET_SERVING else trust.authorities.signer
+    issued_at = trust.issue_time(signers.served_as(spec.request)[0], now)
+    certificate = signers.issue(authority, spec.request, spec.usages, spec.expiration_seconds, issued_at)
     return msgspec.structs.replace(request.status, certificate=certificate)

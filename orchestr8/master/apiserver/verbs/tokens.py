@@ -41,7 +41,8 @@ class TokenHandler:
         await deps.store.read_barrier()
         account: Any = (await writes.find_stored(deps, target)).obj
         spec, now = token_request.spec, deps.clock.now()
-        status = service_accounts.issue(deps.authority, account, spec, deps.store.view(), now, deps.names.uid())
+        signer = deps.trust.authorities.signer
+        status = service_accounts.issue(signer, account, spec, deps.store.view(), now, deps.names.uid())
         granted = msgspec.structs.replace(
             spec,
             audiences=spec.audiences or (bearer_tokens.ISSUER,),
@@ -65,10 +66,10 @@ class TokenHandler:
         return Response(201, codec.encode(reviewed))
 
     def _review_status(self, token_review: TokenReview) -> TokenReviewStatus:
-        authority, view, now = self._deps.authority, self._deps.store.view(), self._deps.clock.now()
+        authorities, view, now = self._deps.trust.authorities, self._deps.store.view(), self._deps.clock.now()
         audiences = token_review.spec.audiences or (bearer_tokens.ISSUER,)
         try:
-            verified = service_accounts.verify_token(authority, token_review.spec.token or "", view, now, audiences)
+            verified = service_accounts.verify_token(authorities, token_review.spec.token or "", view, now, audiences)
         except Unauthenticated as error:
             return TokenReviewStatus(authenticated=False, error=error.message)
         identity = with_default_group(verified.identity)
@@ -89,5 +90,5 @@ class TokenHandler:
         return Response(body=msgspec.json.encode(document))
 
     def keys(self) -> Response:
-        keys = msgspec.json.encode(bearer_tokens.key_set(self._deps.authority.certificate))
+        keys = msgspec.json.encode(bearer_tokens.key_set(self._deps.trust.authorities.certificates))
         return Response(body=keys, content_type="application/jwk-set+json")

@@ -57,7 +57,7 @@ class PodCredentials:
         self._host = host
         self._clock = clock
         self._connection = connection
-        self._tokens = ServiceAccountTokens(host, clock, connection)
+        self.tokens = ServiceAccountTokens(host, clock, connection)
         self._certificates: dict[str, list[_Certificate]] = {}  # by pod uid
         self._added = Wakeup()
 
@@ -70,7 +70,7 @@ class PodCredentials:
                 for (volume, source), projection in projections.items()
             ]
             self._added.set()
-        files = await self._tokens.for_pod(pod)
+        files = await self.tokens.for_pod(pod)
         for each in self._certificates.get(uid, ()):
             if not each.files:
                 signer = each.projection.signer_name
@@ -80,12 +80,12 @@ class PodCredentials:
 
     def forget(self, pod_uid: str) -> None:
         self._certificates.pop(pod_uid, None)
-        self._tokens.forget(pod_uid)
+        self.tokens.forget(pod_uid)
 
     async def run(self, tasks: Mapping[str, ConfiguredTask]) -> None:
         """Ask for what is due and have the files of its pods written anew, for ever."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._tokens.run, tasks)
+            nursery.start_soon(self.tokens.run, tasks)
             while True:
                 for each in self._all():
                     is_answered = each.ask_at <= self._clock.monotonic_seconds() and await self._ask(each)

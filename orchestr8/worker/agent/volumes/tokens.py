@@ -9,6 +9,7 @@ Source: Kubernetes, "Projected Volumes" (serviceAccountToken).
 from __future__ import annotations
 
 import base64
+import math
 from collections.abc import Callable, Iterator, Mapping
 from typing import Protocol
 
@@ -18,8 +19,9 @@ import trio
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS
 from orchestr8.clock import Clock
-from orchestr8.errors import Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.pki.bearer_tokens import named_key_id
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.plan import VolumePending
@@ -41,10 +43,12 @@ class PodTokenRequest(msgspec.Struct, frozen=True):
 
 
 class _IssuedToken(msgspec.Struct, frozen=True):
-    """Holds a token in use. ``token`` is b"" when the pod started without one. ``renew_at`` is in monotonic seconds."""
+    """Holds a token in use. ``token`` is b"" when the pod started without one. ``renew_at`` is in monotonic seconds.
+    With ``is_refused`` a master has said that the pod gets no other: its account is gone."""
 
     token: bytes
     renew_at: float
+    is_refused: bool = False
 
 
 class _Claims(msgspec.Struct, frozen=True):
@@ -84,6 +88,19 @@ class ServiceAccountTokens:
         tokens = {(request.volume, request.path): await self._token(pod, request) for request in token_requests(pod)}
         return {file: token for file, token in tokens.items() if token}
 
+    async def expire_unless_signed_by(self, pod: Pod, key_id: str) -> bool:
+        """Make those tokens in the pod's files due that another key has signed, and return whether there are any."""
+        found = False
+        for request in token_requests(pod):
+            key = (pod.metadata.uid, request)
+            in_file = await self._host.read_volume_file(pod.metadata.uid, request.volume, request.path)
+            kept = self._tokens.get(key, _IssuedToken(in_file, -math.inf))
+            if in_file and named_key_id(in_file) != key_id and not kept.is_refused:
+                found = True
+                if named_key_id(kept.token) != key_id:  # else the new one is on its way into the file
+                    self._tokens[key] = _IssuedToken(kept.token, -math.inf)
+        return found
+
     def forget(self, pod_uid: str) -> None:
         self._unanswered_since.pop(pod_uid, None)
         for key in [key for key in self._tokens if key[0] == pod_uid]:
@@ -110,7 +127,8 @@ class ServiceAccountTokens:
                 if kept is None and not self._is_alone(pod.metadata.uid, error, now):
                     raise VolumePending(f"no token for volume {request.volume!r} yet: {error.message}") from error
                 get_logger().debug("a pod's token is not renewed yet", pod=pod.metadata.name, why=error.message)
-                kept = _IssuedToken(kept.token if kept is not None else b"", now + _RETRY_SECONDS)
+                is_refused = isinstance(error, NotFound | Forbidden)
+                kept = _IssuedToken(kept.token if kept is not None else b"", now + _RETRY_SECONDS, is_refused)
         self._tokens[key] = kept
         return kept.token
 

@@ -17,6 +17,8 @@ from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
 from orchestr8.master.apiserver.messages import ClientGone, Query, Request
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.trust import Trust
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
 from orchestr8.store.state import State
@@ -171,7 +173,7 @@ def deps(state: State, worker: FakeWorker) -> ApiDeps:
         names=NameGenerator(random.Random(1)),
         clock=Clock(1_770_000_000.0),
         verifier=lambda token: None,
-        authority=AUTHORITY,
+        trust=Trust(Authorities(AUTHORITY)),
         masters=FakeMasters(),
         status_fn=_nothing,
         why_fn=lambda namespace, pod: {},

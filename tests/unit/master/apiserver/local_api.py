@@ -29,6 +29,8 @@ from orchestr8.master.apiserver.messages import (
     StreamResponse,
 )
 from orchestr8.names import NameGenerator
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
@@ -152,7 +154,7 @@ class Api:
             names=NameGenerator(random.Random(1)),
             clock=Clock(EPOCH_SECONDS - trio.current_time()),
             verifier={"secret": Identity("tom", ("system:masters",))}.get,
-            authority=AUTHORITY,
+            trust=Trust(Authorities(AUTHORITY)),
             masters=self.masters,
             is_master=lambda name: name in ("m1", "m2", "m3"),
             status_fn=_status,

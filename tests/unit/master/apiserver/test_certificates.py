@@ -71,7 +71,7 @@ async def test_an_approved_request_is_signed_at_once_for_as_long_as_was_asked(ap
     status = (await decided(api, APPROVED)).value["status"]
     pem = base64.b64decode(status["certificate"])
     certificate = x509.load_pem_x509_certificate(pem)
-    ca.check_issued(AUTHORITY.certificate, certificate)
+    assert ca.is_issued_by(AUTHORITY.certificate, certificate)
     groups = [each.value for each in certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
     assert (certificates.read(pem).name, groups) == ("jo", ["devs", "ops"])
     assert certificate.not_valid_after_utc - api.deps.clock.now() <= dt.timedelta(hours=1)

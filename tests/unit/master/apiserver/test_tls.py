@@ -44,7 +44,8 @@ class Seen:
         self.certificates: list[ClientCertificate | None] = []
 
     async def answer(self, request: Request) -> Response:
-        self.certificates.append(request.certificate)
+        shown = request.certificate
+        self.certificates.append(shown and ClientCertificate(shown.common_name, shown.organizations))
         return Response(body=b"{}")
 
 

@@ -5,6 +5,8 @@ import pytest
 from orchestr8.api.config import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.controllers.cluster_defaults import RootCertificate
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Update
 from tests.unit.master.apiserver.fakes import AUTHORITY
@@ -17,10 +19,10 @@ CERTIFICATE = {"ca.crt": AUTHORITY.certificate_pem.decode()}
 @pytest.mark.conformance("RootCA ConfigMap test")
 def test_every_namespace_has_the_clusters_certificate_whatever_is_done_to_it() -> None:
     world = World()
-    (made,) = RootCertificate.decide(world.view, KEY, world.now, AUTHORITY).writes
+    (made,) = RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
     assert isinstance(made, Create) and isinstance(made.obj, ConfigMap) and made.obj.data == CERTIFICATE
     world.put(made.obj)
-    assert not RootCertificate.decide(world.view, KEY, world.now, AUTHORITY).writes
+    assert not RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
     world.put(ConfigMap(metadata=ObjectMeta(name="kube-root-ca.crt", namespace="default"), data={"x": "y"}))
-    (mended,) = RootCertificate.decide(world.view, KEY, world.now, AUTHORITY).writes
+    (mended,) = RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
     assert isinstance(mended, Update) and isinstance(mended.obj, ConfigMap) and mended.obj.data == CERTIFICATE

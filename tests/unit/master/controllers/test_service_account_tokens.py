@@ -9,6 +9,8 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
 from orchestr8.master.controllers import service_account_tokens
 from orchestr8.master.service_accounts import verify_token
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key
 from tests.unit.master.apiserver.fakes import AUTHORITY
 from tests.unit.master.controllers.cluster import World
@@ -20,7 +22,7 @@ NAMED = {"kubernetes.io/service-account.name": "web"}
 
 def test_a_secret_for_an_account_holds_its_token_until_the_account_goes() -> None:
     world = World()
-    decide = partial(service_account_tokens.decide, authority=AUTHORITY, names=world.names)
+    decide = partial(service_account_tokens.decide, trust=Trust(Authorities(AUTHORITY)), names=world.names)
     meta = ObjectMeta(name="key", namespace="default", uid="uid-key", annotations=NAMED)
     world.put(Secret(metadata=meta, type="kubernetes.io/service-account-token"))
     world.settle(decide, KEY)
@@ -29,7 +31,7 @@ def test_a_secret_for_an_account_holds_its_token_until_the_account_goes() -> Non
     world.settle(decide, KEY)
     data = world.get(Secret, "key").data
     assert (data["ca.crt"], data["namespace"]) == (AUTHORITY.certificate_pem, b"default")
-    speaks = partial(verify_token, AUTHORITY, data["token"].decode())
+    speaks = partial(verify_token, Authorities(AUTHORITY), data["token"].decode())
     assert speaks(world.view, world.now.wall).identity.user == "system:serviceaccount:default:web"
     world.remove(ACCOUNT)
     with pytest.raises(Unauthenticated):

@@ -38,7 +38,7 @@ async def test_a_mirror_is_bound_to_who_asks_and_brings_no_token() -> None:
     assert await ask(api, static(nodeName="w2")) == []
     (mirror,) = api.store.view().list(Pod)
     assert (mirror.spec.node_name, mirror.spec.service_account_name, mirror.spec.volumes) == ("w1", None, ())
-    tokens = NodeTokenService(api.store, api.deps.authority, api.deps.clock, api.deps.names).service
+    tokens = NodeTokenService(api.store, api.deps.trust, api.deps.clock, api.deps.names).service
     params = {"namespace": "default", "name": "web-w1", "uid": mirror.metadata.uid, "audience": "", "seconds": 3600}
     with pytest.raises(Forbidden):
         await tokens.methods["node.token"](W1, params)

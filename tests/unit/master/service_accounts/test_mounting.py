@@ -87,10 +87,12 @@ async def test_a_node_gets_tokens_of_its_own_pods_alone(api: Api) -> None:
     for each in (account(None), own, with_metadata(own, name="q", uid="uid-q")):
         api.store.put(each)
     deps = api.deps
-    ask = NodeTokenService(api.store, deps.authority, deps.clock, deps.names).service.methods["node.token"]
+    ask = NodeTokenService(api.store, deps.trust, deps.clock, deps.names).service.methods["node.token"]
     params = {"namespace": "default", "name": "p", "uid": "uid-p", "audience": "", "seconds": 600}
     answer = await ask(RpcPeer("system:node:w1", frozenset({NODES}), ""), params)
-    who = service_accounts.verify_token(deps.authority, answer["token"], api.store.view(), deps.clock.now()).identity
+    who = service_accounts.verify_token(
+        deps.trust.authorities, answer["token"], api.store.view(), deps.clock.now()
+    ).identity
     assert who.user == "system:serviceaccount:default:web"
     assert who.extra["authentication.kubernetes.io/pod-uid"] == ("uid-p",)
     for node, change in (("w2", {}), ("w1", {"uid": "uid-q"}), ("w1", {"name": "none"})):

@@ -10,6 +10,7 @@ from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Conflict, Invalid, NotFound, Unauthenticated
 from orchestr8.master import service_accounts
 from orchestr8.pki import bearer_tokens, ca
+from orchestr8.pki.authorities import Authorities
 from orchestr8.store.view import View
 from tests.unit.master.apiserver.fakes import AUTHORITY, state_with
 
@@ -38,7 +39,9 @@ def bound_to(kind: str, name: str, uid: str | None = None) -> TokenRequestSpec:
 
 
 def test_a_token_speaks_for_its_account_and_names_the_pod_it_is_bound_to():
-    verified = service_accounts.verify_token(AUTHORITY, issued(bound_to("Pod", "web-1", "uid-pod")), view_of(*ALL), NOW)
+    verified = service_accounts.verify_token(
+        Authorities(AUTHORITY), issued(bound_to("Pod", "web-1", "uid-pod")), view_of(*ALL), NOW
+    )
     assert verified.identity.user == "system:serviceaccount:prod:web"
     assert verified.identity.groups == ("system:serviceaccounts", "system:serviceaccounts:prod")
     assert verified.identity.uid == "uid-web"
@@ -56,34 +59,36 @@ def test_a_token_speaks_for_its_account_and_names_the_pod_it_is_bound_to():
 def test_a_token_ends_with_what_it_is_bound_to_even_if_that_is_made_anew(kind, lost, comes_back):
     token = issued(bound_to(kind, lost.metadata.name) if kind else PLAIN)
     others = [each for each in ALL if each is not lost]
-    service_accounts.verify_token(AUTHORITY, token, view_of(*others, lost), NOW)
+    service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, lost), NOW)
     anew = [with_metadata(lost, uid="uid-new")] if comes_back else []
     with pytest.raises(Unauthenticated, match="is gone"):
-        service_accounts.verify_token(AUTHORITY, token, view_of(*others, *anew), NOW)
+        service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *anew), NOW)
 
 
 def test_a_pod_speaks_until_a_minute_after_its_time_is_up():
     token = issued(bound_to("Pod", "web-1"))
     view = view_of(ACCOUNT, with_metadata(POD, deletion_timestamp=NOW))
-    service_accounts.verify_token(AUTHORITY, token, view, NOW + dt.timedelta(seconds=60))
+    service_accounts.verify_token(Authorities(AUTHORITY), token, view, NOW + dt.timedelta(seconds=60))
     with pytest.raises(Unauthenticated, match="is being deleted"):
-        service_accounts.verify_token(AUTHORITY, token, view, NOW + dt.timedelta(seconds=61))
+        service_accounts.verify_token(Authorities(AUTHORITY), token, view, NOW + dt.timedelta(seconds=61))
 
 
 def test_a_token_is_good_only_for_its_audiences():
     token = issued(TokenRequestSpec(audiences=("vault", "other")))
     with pytest.raises(Unauthenticated, match="for vault, other, not for https://kubernetes"):
-        service_accounts.verify_token(AUTHORITY, token, view_of(*ALL), NOW)
-    assert service_accounts.verify_token(AUTHORITY, token, view_of(*ALL), NOW, ("x", "vault")).audiences == ("vault",)
+        service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*ALL), NOW)
+    assert service_accounts.verify_token(
+        Authorities(AUTHORITY), token, view_of(*ALL), NOW, ("x", "vault")
+    ).audiences == ("vault",)
 
 
 def test_a_token_of_a_person_still_speaks_for_him():
     token = bearer_tokens.sign(
         AUTHORITY, bearer_tokens.BearerToken("jo", ("orchestr8:viewers",)), NOW, dt.timedelta(hours=1)
     )
-    assert service_accounts.verify_token(AUTHORITY, token, view_of(), NOW).identity.user == "jo"
+    assert service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(), NOW).identity.user == "jo"
     with pytest.raises(Unauthenticated):
-        service_accounts.verify_token(ca.create(NOW), token, view_of(), NOW)
+        service_accounts.verify_token(Authorities(ca.create(NOW)), token, view_of(), NOW)
 
 
 @pytest.mark.parametrize(

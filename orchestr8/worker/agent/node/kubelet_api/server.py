@@ -26,6 +26,7 @@ from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import UnauthenticatedConnections
+from orchestr8.rpc.service import PeerCertificate
 from orchestr8.rpc.tls import TlsStream
 from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.node.kubelet_api.paths import TEXT, KubeletPaths, Reply
@@ -35,7 +36,7 @@ _STRANGERS = 32  # connections whose client has not been let in yet
 _IDLE_SECONDS = 120.0  # Prometheus keeps its connection between two scrapes
 _CALL_SECONDS = 10.0
 _QUESTIONS_AT_ONCE = 4  # strangers must not use up the calls of the node's session
-_ALLOWED_SECONDS = 60.0  # a right that was taken away lasts so long
+_ALLOWED_SECONDS = 60.0  # a right that was taken away lasts so long; a revoked certificate is forgotten at once
 _ALLOWED_KEPT = 256
 _RETRY_SECONDS = 30.0
 _LOOK_SECONDS = 3_600.0
@@ -48,8 +49,7 @@ class _Question(msgspec.Struct, frozen=True):
 
     path: str
     authorization: str
-    common_name: str
-    organizations: tuple[str, ...]
+    certificate: PeerCertificate | None
 
 
 class KubeletServer:
@@ -61,6 +61,8 @@ class KubeletServer:
         self._connection = connection
         self._clock = clock
         self._tls: ssl.SSLContext | None = None
+        self._key = ca.new_key()
+        self._ca_pem = b""
         self._certified = trio.Event()
         self._connections = trio.CapacityLimiter(_CONNECTIONS)
         self._strangers = UnauthenticatedConnections()
@@ -80,28 +82,40 @@ class KubeletServer:
                     get_logger().warning("the kubelet's API is not served: see worker.kubelet_port", port=port, why=why)
                 await trio.sleep(_RETRY_SECONDS)
 
+    def forget_clients(self) -> None:
+        """Ask a master anew about every client."""
+        self._allowed_until = {}
+
+    async def follow(self, ca_pem: bytes) -> bool:
+        """Get a new certificate unless the server has none or these CAs already, and tell whether it has them then."""
+        if self._ca_pem not in (b"", ca_pem):
+            await self._certify()
+        return self._ca_pem in (b"", ca_pem)
+
     async def _keep_certificate(self) -> None:
         """Get a certificate in each session, since the host's address may have changed, and before it ends."""
-        key, renew_at = ca.new_key(), _NEVER
-        request = certificates.signing_request(key, certificates.node("server"))  # the master decides the subject
+        renew_at = _NEVER
         while True:
             with trio.move_on_after(_RETRY_SECONDS if renew_at <= self._clock.now() else _LOOK_SECONDS) as quiet:
                 await self.session_began.wait()
             if quiet.cancelled_caught and self._clock.now() < renew_at:
                 continue
             try:
-                answer = await self._call("kubelet.certificate", {"csr_pem": request})
+                renew_at = await self._certify()
             except Orchestr8Error as error:
                 get_logger().info("no certificate for the kubelet's API yet", why=error.message)
                 # An older master has no such method, and its upgrade begins another session.
                 renew_at = _NEVER if isinstance(error, Forbidden) else self._clock.now()
-                continue
-            identity = TlsIdentity(answer["ca_pem"], answer["certificate_pem"], ca.key_to_pem(key))
-            self._tls, renew_at = (
-                tls_contexts.api_server(identity),
-                certificates.read(identity.certificate_pem).renew_at,
-            )
-            self._certified.set()
+
+    async def _certify(self) -> dt.datetime:
+        """Get a certificate and the CAs of clients, and return when that is due again."""
+        self.forget_clients()  # a certificate may have been revoked while there was no session
+        request = certificates.signing_request(self._key, certificates.node("server"))  # the master decides the subject
+        answer = await self._call("kubelet.certificate", {"csr_pem": request})
+        identity = TlsIdentity(answer["ca_pem"], answer["certificate_pem"], ca.key_to_pem(self._key))
+        self._tls, self._ca_pem = tls_contexts.api_server(identity), identity.ca_pem
+        self._certified.set()
+        return certificates.read(identity.certificate_pem).renew_at
 
     async def _call(self, method: str, params: object) -> dict[str, bytes]:
         with trio.move_on_after(_CALL_SECONDS):
@@ -162,14 +176,15 @@ class KubeletServer:
 
     async def _authorize(self, question: _Question) -> None:
         """Raise Unauthenticated or Forbidden as a master says, or another Orchestr8Error if none says anything."""
-        if not question.authorization and not question.common_name:
+        if not question.authorization and question.certificate is None:
             raise Unauthenticated("Unauthorized")
-        if self._allowed_until.get(question, float("-inf")) <= trio.current_time():
-            self._allowed_until.pop(question, None)
+        allowed_until = self._allowed_until  # an answer that is under way while all is forgotten must not be kept
+        if allowed_until.get(question, float("-inf")) <= trio.current_time():
+            allowed_until.pop(question, None)
             await self._call("kubelet.authorize", msgspec.to_builtins(question))
-            self._allowed_until[question] = trio.current_time() + _ALLOWED_SECONDS
-            if len(self._allowed_until) > _ALLOWED_KEPT:
-                del self._allowed_until[next(iter(self._allowed_until))]
+            allowed_until[question] = trio.current_time() + _ALLOWED_SECONDS
+            if len(allowed_until) > _ALLOWED_KEPT:
+                del allowed_until[next(iter(allowed_until))]
 
 
 async def _next_event(stream: TlsStream, http: h11.Connection) -> object:
@@ -180,10 +195,8 @@ async def _next_event(stream: TlsStream, http: h11.Connection) -> object:
 
 
 def _question(path: str, request: h11.Request, stream: TlsStream) -> _Question:
-    name, organizations = stream.peer_subject() or ("", ())
     return _Question(
         path="/".join(path.split("/")[:2]),
         authorization=dict(request.headers).get(b"authorization", b"").decode("latin-1"),
-        common_name=name,
-        organizations=organizations,
+        certificate=stream.peer_certificate(),
     )

@@ -98,7 +98,9 @@ async def test_it_ends_with_the_account_but_not_with_the_hour_of_its_token(api: 
 
     def verify(text: str, since: dt.datetime | None = None) -> Identity | None:
         try:
-            return verify_token(AUTHORITY, text, api.store.view(), api.deps.clock.now(), since=since).identity
+            return verify_token(
+                api.deps.trust.authorities, text, api.store.view(), api.deps.clock.now(), since=since
+            ).identity
         except Unauthenticated:
             return None
 

@@ -50,7 +50,7 @@ def published(api: Api) -> dict[str, str]:
     """Store what the controller publishes, and return the ConfigMap's entries."""
     api.store.put(Namespace(metadata=ObjectMeta(name="kube-system", uid="uid-system")))
     now = Moment(api.deps.clock.now(), 0.0)
-    for write in extension_authentication.decide(api.store.view(), Key("", "", ""), now, AUTHORITY).writes:
+    for write in extension_authentication.decide(api.store.view(), Key("", "", ""), now, api.deps.trust).writes:
         api.store.put(write.obj)
     stored = api.store.view().get(ConfigMap, "kube-system", "extension-apiserver-authentication")
     assert stored is not None

@@ -1,0 +1,29 @@
+"""Report a running rotation of the CA, and a CA that ends soon. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator, Sequence
+
+from orchestr8.master.trust import record, rotation
+from orchestr8.master.trust.rotation import Host
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.certificates import PERSON_LIFE
+from orchestr8.problems import Problem
+from orchestr8.store.view import View
+
+
+def certificate_problems(view: View, hosts: Sequence[Host], own: Authorities, now: dt.datetime) -> Iterator[Problem]:
+    running = record.read(view).rotation
+    if running is not None and running.finished_at is None:
+        yield Problem(
+            reason="CARotating",
+            cause=f"its CA is being rotated: {rotation.describe(running, hosts)}",
+            hurts="cluster",
+            remedy="orchestr8 cert status  # names who needs a new kubeconfig",
+            since=running.started_at,
+        )
+    # From then on new kubeconfigs end early, with their CA.
+    elif (ends := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
+        cause = f"its CA ends on {ends:%Y-%m-%d}, and with it every certificate"
+        yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy="orchestr8 cert rotate-ca")

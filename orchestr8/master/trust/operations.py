@@ -1,0 +1,250 @@
+"""Serve /orchestr8/v1/certificates, for administrators only.
+
+GET  certificates                                         the CAs, hosts, people, and the rotation
+POST certificates/rotate   {overlapSeconds, finish, shutOut}   start a rotation, or change the running one
+POST certificates/revoke   {name, force}                  refuse a user's certificates, and remove the bindings
+POST certificates/issued   {certificate}                  record whom a kubeconfig was made for
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Annotated, Any
+
+import msgspec
+import trio
+
+from orchestr8.api import kinds
+from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import Sessions
+from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.batches import step_batches, transaction
+from orchestr8.master.trust import clients, record, rotation
+from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
+from orchestr8.master.trust.leader import ask_nodes
+from orchestr8.master.trust.record import Record
+from orchestr8.master.trust.rotation import MASTER, NODE, Host, Rotation
+from orchestr8.names import NameGenerator
+from orchestr8.pki import certificates
+from orchestr8.pki.authorities import Step
+from orchestr8.pki.ca import BACKDATED
+from orchestr8.rpc.service import PeerCertificate
+
+_NODE_SECONDS = 3.0
+_QUORUM_SECONDS = 2.0  # the report and a kubeconfig do without a quorum: they may be needed to get one back
+_TRIES = 5
+_LONGEST_OVERLAP_SECONDS = 60 * 86_400  # certificates of masters are renewed after that
+_NOT_REVOKED = {
+    "system:master:": "a master holds the CA: `orchestr8 master remove` it, then `orchestr8 cert rotate-ca`",
+    "system:serviceaccount:": "a ServiceAccount has tokens, which end when it is deleted",
+}
+
+
+class _RotateParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    overlap_seconds: Annotated[float, msgspec.Meta(ge=0, le=_LONGEST_OVERLAP_SECONDS)] | None = None
+    finish: bool = False
+    shut_out: tuple[str, ...] = ()
+
+
+class _RevokeParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=253)]
+    force: bool = False
+
+
+class _IssuedParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    certificate: str
+
+
+class CertificateOperations:
+    def __init__(self, keeper: TrustKeeper, sessions: Sessions, names: NameGenerator) -> None:
+        self._keeper = keeper
+        self._sessions = sessions
+        self._names = names
+
+    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
+        """Answer a request; ``rest`` is the path behind ``certificates``.
+
+        Raise Forbidden, NotFound, BadRequest, Conflict, and what the store raises.
+        """
+        if not is_admin(identity, self._keeper.store.view()):
+            raise Forbidden(f'User "{identity.user}" may not see or change certificates: only administrators may')
+        match request.method, rest:
+            case "GET", []:
+                result = await self._report()
+            case "POST", ["rotate"]:
+                result = await self._rotate(request.json(_RotateParams))
+            case "POST", ["revoke"]:
+                result = await self._revoke(request.json(_RevokeParams), identity)
+            case "POST", ["issued"]:
+                result = await self._record_issued(request.json(_IssuedParams))
+            case _:
+                raise NotFound(NO_SUCH_RESOURCE)
+        return Response(body=msgspec.json.encode(result))
+
+    async def _report(self) -> dict[str, Any]:
+        keeper = self._keeper
+        with trio.move_on_after(_QUORUM_SECONDS), suppress(Unavailable):
+            await keeper.store.read_barrier()
+        masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes("pki.certificate")
+        view, hosts, own = keeper.store.view(), keeper.hosts(), keeper.trust.authorities
+        stored = record.read(view)
+        shown = {Host(MASTER, name).title: each.certificate for name, each in masters.items()}
+        shown |= {Host(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
+        known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
+        report: dict[str, Any] = {
+            "authorities": [
+                {
+                    "name": each.name,
+                    "fingerprint": each.fingerprint,
+                    "notAfter": each.certificate.not_valid_after_utc.timestamp(),
+                    "signsClients": each is own.signer,
+                    "signsServers": each is own.server,
+                }
+                for each in (own.current, own.incoming)
+                if each is not None
+            ],
+            "hosts": [_host_json(each, shown.get(each.title)) for each in hosts],
+            "people": clients.people(view, known, keeper.trust, keeper.clock.now()),
+            "revoked": keeper.trust.revoked,
+            "rotation": None,
+        }
+        if stored.rotation is not None:
+            api_clients = {uid for each in masters.values() for uid in each.pods}
+            report["rotation"] = {
+                **_rotation_json(stored.rotation, hosts, keeper.clock.now()),
+                "pods": clients.pods_to_restart(view, stored.rotation, api_clients),
+                "tokenSecrets": clients.token_secrets(view),
+            }
+        return report
+
+    async def _rotate(self, params: _RotateParams) -> dict[str, Any]:
+        keeper = self._keeper
+        await keeper.store.read_barrier()
+        if not rotation.is_running(record.read(keeper.store.view()).rotation):
+            await self._check_masters("the CA cannot be rotated")
+            older = sorted(
+                name for name, answer in (await self._ask_nodes("pki.certificate")).items() if answer is None
+            )
+            if older:
+                raise Conflict(f"the CA cannot be rotated while nodes run an older version: upgrade {', '.join(older)}")
+
+        def changed(stored: Record) -> Record:
+            now, running = keeper.clock.now(), stored.rotation
+            if running is None or not rotation.is_running(running):
+                if params.finish:
+                    raise Conflict("no rotation is running: `orchestr8 cert rotate-ca` starts one")
+                running = rotation.requested(running, keeper.trust.authorities, now)
+            if (seconds := 0 if params.finish else params.overlap_seconds) is not None:
+                running = msgspec.structs.replace(running, drop_at=now + dt.timedelta(seconds=seconds))
+            return msgspec.structs.replace(stored, rotation=rotation.without(running, params.shut_out, keeper.hosts()))
+
+        written = (await keeper.update(changed)).rotation
+        assert written is not None
+        return _rotation_json(written, keeper.hosts(), keeper.clock.now())
+
+    async def _revoke(self, params: _RevokeParams, identity: Identity) -> dict[str, Any]:
+        keeper, name = self._keeper, params.name
+        for prefix, remedy in _NOT_REVOKED.items():
+            if name.startswith(prefix):
+                raise BadRequest(f"{name} cannot be revoked: {remedy}")
+        if name == identity.user and not params.force:
+            raise Conflict(
+                f"you are {name}, and would lock yourself out: add --force, then make a new kubeconfig with"
+                " `orchestr8 kubeconfig` as root on a master"
+            )
+        await keeper.store.read_barrier()
+        await self._check_masters("certificates cannot be revoked")
+        masters = await keeper.ask_all(PROGRESS)
+        known = [*record.read(keeper.store.view()).issued, *(one for each in masters.values() for one in each.clients)]
+        # A master whose clock is ahead has dated its certificates ahead.
+        now = keeper.clock.now().timestamp()
+        latest = int(min(max(each.at for each in masters.values()), now + BACKDATED.total_seconds() / 2))
+
+        def revoked(stored: Record) -> Record:
+            at = max(latest, int(keeper.clock.now().timestamp()), keeper.trust.revoked.get(name, 0) + 1)
+            issued = tuple(each for each in stored.issued if each.common_name != name)
+            return msgspec.structs.replace(stored, revoked={**stored.revoked, name: at}, issued=issued)
+
+        await keeper.update(revoked)
+        told = {Host(MASTER, each).title for each in await keeper.ask_all(SYNC)}
+        told |= {Host(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
+        bindings = await self._unbind(name)
+        get_logger().warning("certificates revoked", user=name, by=identity.user, bindings=bindings)
+        return {
+            "bindings": bindings,
+            "wasKnown": bool(bindings) or any(each.common_name == name for each in known),
+            "notReached": [each.title for each in keeper.hosts() if each.title not in told],
+        }
+
+    async def _unbind(self, name: str) -> list[str]:
+        store, done, tries = self._keeper.store, [], 0
+        while steps := clients.unbinding(store.view(), name):
+            batch = next(step_batches(steps))
+            try:
+                await store.propose(transaction(self._names.uid(), [step for _, step in batch]))
+            except (Conflict, NotFound) as error:
+                if (tries := tries + 1) == _TRIES:
+                    raise Conflict(f"{name} is revoked, but others change its bindings: repeat the command") from error
+            else:
+                done += [title for title, _ in batch]
+        return done
+
+    async def _record_issued(self, params: _IssuedParams) -> dict[str, Any]:
+        try:
+            certificate = certificates.as_peer(params.certificate.encode())
+        except CorruptState as error:
+            raise BadRequest(f"certificate: {error.message}") from error
+
+        def with_it(stored: Record) -> Record:
+            issued = clients.with_issued(stored.issued, certificate, self._keeper.clock.now())
+            return msgspec.structs.replace(stored, issued=issued)
+
+        with trio.move_on_after(_QUORUM_SECONDS):
+            await self._keeper.update(with_it)
+            return {}
+        raise Unavailable("no leader answers: the certificate is not recorded")
+
+    async def _check_masters(self, what: str) -> None:
+        """Raise Conflict while a master of an older version takes part, or could still be put back to one."""
+        if self._keeper.store.view().level >= kinds.LEVEL:
+            return
+        answered = await self._keeper.ask_all(PROGRESS)
+        older = [each.name for each in self._keeper.hosts() if each.role == MASTER and each.name not in answered]
+        if older:
+            raise Conflict(f"{what} while masters are away or run an older version: upgrade {', '.join(older)}")
+        raise Conflict(f"{what} while the masters' upgrade can be taken back: try again ten minutes after it")
+
+    async def _ask_nodes(self, method: str) -> dict[str, Any]:
+        nodes = [each.name for each in self._keeper.hosts() if each.role == NODE]
+        return await ask_nodes(self._sessions, nodes, method, {}, _NODE_SECONDS)
+
+
+def _certificate(answer: Any) -> PeerCertificate | None:
+    with suppress(msgspec.ValidationError):
+        return msgspec.convert(answer, PeerCertificate)
+    return None
+
+
+def _host_json(host: Host, certificate: PeerCertificate | None) -> dict[str, Any]:
+    dates = {"issuer": certificate.issuer, "notAfter": certificate.not_after} if certificate is not None else {}
+    return {"role": host.role, "name": host.name, "present": host.is_present, **dates}
+
+
+def _rotation_json(running: Rotation, hosts: Sequence[Host], now: dt.datetime) -> dict[str, Any]:
+    waiting = rotation.waiting_for(running, hosts) if running.finished_at is None else []
+    behind = {each.name for each in hosts if not running.has_confirmed(each, Step.SIGN)}
+    return {
+        "step": running.step.name.lower(),
+        "line": rotation.describe(running, hosts),
+        "startedAt": running.started_at.timestamp(),
+        "dropAt": running.drop_at.timestamp(),
+        "rests": rotation.rests(running, hosts, now),
+        "finished": running.finished_at is not None,
+        "waitingFor": [{"role": each.role, "name": each.name, "present": each.is_present} for each in waiting],
+        "shutOut": [name for name in running.shut_out if name in behind],
+    }

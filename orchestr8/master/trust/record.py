@@ -1,0 +1,89 @@
+"""Read and write what the cluster's state holds of certificates: the rotation, revocations, and who got a kubeconfig.
+
+It is a Secret in kube-system, so that only those can change it who could make themselves a master anyway. It holds no
+key, and no master trusts a CA because it is named there.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from typing import Any, Protocol
+
+import msgspec
+
+from orchestr8.api.config import Secret
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.clock import Clock, to_seconds
+from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound
+from orchestr8.master.batches import put, unchanged
+from orchestr8.master.trust.rotation import Rotation
+from orchestr8.names import NameGenerator
+from orchestr8.rpc.service import PeerCertificate
+from orchestr8.store.command import Key, Result, Txn
+from orchestr8.store.view import View
+
+KEY = Key("Secret", "kube-system", "orchestr8-certificates")
+_TYPE = "orchestr8.io/certificates"
+_FIELD = "record"
+_TRIES = 5
+
+
+class Record(msgspec.Struct, frozen=True, kw_only=True):
+    """Hold the running or last ``rotation``, the ``revoked`` names, and each person's last ``issued`` certificate."""
+
+    rotation: Rotation | None = None
+    revoked: dict[str, int] = {}
+    issued: tuple[PeerCertificate, ...] = ()
+
+
+class RecordStore(Protocol):
+    """Describe what is needed of raft.store.ReplicatedStore."""
+
+    @property
+    def revision(self) -> int: ...
+    def view(self) -> View: ...
+    async def propose(self, txn: Txn) -> Result: ...
+    async def read_barrier(self) -> int: ...
+    def watch(self, since_revision: int, topic: Key | None = None) -> AbstractAsyncContextManager[Any]: ...
+
+
+def read(view: View) -> Record:
+    """Return the record; an empty one if it is missing or damaged, which the masters then fill from their disks."""
+    secret = view.get(Secret, KEY.namespace, KEY.name)
+    try:
+        return msgspec.json.decode(secret.data.get(_FIELD, b""), type=Record) if secret is not None else Record()
+    except ValueError:
+        return Record()
+
+
+async def update(store: RecordStore, change: Callable[[Record], Record], clock: Clock, names: NameGenerator) -> Record:
+    """Write what ``change`` makes of the newest record, and return that. Raise what it and the store raise."""
+    for _ in range(_TRIES):
+        await store.read_barrier()
+        view = store.view()
+        before = read(view)
+        after = change(before)
+        if after == before:
+            return after
+        with suppress(AlreadyExists, Conflict, NotFound):
+            await store.propose(_transaction(view, after, names.uid(), clock.now()))
+            return after
+    raise Conflict("others change the cluster's certificates at the same time: try again")
+
+
+async def wait_changed(store: RecordStore, since_revision: int) -> None:
+    """Wait until the record may have changed after ``since_revision``."""
+    with suppress(Expired):
+        async with store.watch(since_revision, KEY) as changes:
+            async for batch in changes:
+                if any(change.key == KEY for change in batch):
+                    return
+
+
+def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:
+    metadata = ObjectMeta(name=KEY.name, namespace=KEY.namespace, uid=uid, creation_timestamp=to_seconds(now))
+    before = view.get(Secret, KEY.namespace, KEY.name) or Secret(metadata=metadata, type=_TYPE)
+    after = msgspec.structs.replace(before, data={_FIELD: msgspec.json.encode(record)})
+    return Txn(f"certificates-{uid}", (unchanged(before),), (put(after),))

@@ -1,0 +1,191 @@
+"""Decide the next step of a rotation of the CA from what the hosts have confirmed. Pure.
+
+The steps are those of pki/authorities.py. Hosts that are away hold up only the one after SIGN: until then they can come
+back with the old CA alone, and afterwards with what they had at SIGN.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.errors import BadRequest, Conflict
+from orchestr8.pki.authorities import Authorities, Step
+from orchestr8.raft.membership.members import Members
+from orchestr8.store.view import View
+
+OVERLAP = dt.timedelta(hours=24)  # in which people fetch new kubeconfigs
+MASTER, NODE = "master", "node"
+
+
+class Confirmation(msgspec.Struct, frozen=True):
+    """Hold the last ``step`` that a host has done, and ``since`` when it trusts the new CA."""
+
+    step: Step
+    since: dt.datetime
+
+
+class Rotation(msgspec.Struct, frozen=True, kw_only=True):
+    """Hold the progress of a rotation.
+
+    ``old`` and ``new`` are fingerprints; ``new`` is "" until the leader has made that CA. The old one is dropped at
+    ``drop_at`` at the earliest. ``confirmed`` and ``problems`` are by ``Host.title``; nobody waits for the names in
+    ``shut_out``. ``finished_at`` is when the last host had dropped the old CA.
+    """
+
+    generation: int
+    old: str
+    new: str = ""
+    step: Step = Step.TRUST
+    started_at: dt.datetime
+    drop_at: dt.datetime
+    confirmed: dict[str, Confirmation] = {}
+    problems: dict[str, str] = {}
+    shut_out: tuple[str, ...] = ()
+    finished_at: dt.datetime | None = None
+
+    @property
+    def version(self) -> tuple[int, Step]:
+        return self.generation, self.step
+
+    def has_confirmed(self, host: Host, step: Step) -> bool:
+        return host.title in self.confirmed and self.confirmed[host.title].step >= step
+
+
+class Host(NamedTuple):
+    role: str
+    name: str
+    is_present: bool = True
+    is_voter: bool = False
+
+    @property
+    def title(self) -> str:
+        return f"{self.role} {self.name}"
+
+
+def hosts_of(view: View, members: Members, connected: Collection[str]) -> list[Host]:
+    """Return all masters and nodes. ``connected``: the masters in touch with the one that asks, itself too."""
+    masters = [Host(MASTER, name, name in connected, each.voter) for name, each in sorted(members.members.items())]
+    return masters + [Host(NODE, node.metadata.name, node.is_ready) for node in view.list(Node)]
+
+
+def is_running(rotation: Rotation | None) -> bool:
+    """Tell whether masters still trust the old CA."""
+    return rotation is not None and rotation.step < Step.DROP
+
+
+def requested(last: Rotation | None, own: Authorities, now: dt.datetime) -> Rotation:
+    """Return a rotation that follows the ``last`` one, which is not running."""
+    generation = max(own.generation, last.generation if last is not None else 0)
+    old = last.new if last is not None and last.generation > own.generation else own.newest.fingerprint
+    return Rotation(generation=generation + 1, old=old, started_at=now, drop_at=now + OVERLAP)
+
+
+def restored(stored: Rotation | None, own: Authorities, now: dt.datetime) -> Rotation | None:
+    """Return the rotation that a master's disk shows, if a restored backup has put the state back behind it."""
+    if own.version <= (stored.version if stored is not None else (0, Step.DROP)):
+        return stored
+    return Rotation(
+        generation=own.generation,
+        old=own.current.fingerprint,
+        new=own.newest.fingerprint,
+        step=own.step,
+        started_at=now,
+        drop_at=now + OVERLAP,
+    )
+
+
+def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Host]) -> Rotation:
+    """Return a rotation that does not wait for these hosts. Raise BadRequest and Conflict."""
+    for name in names:
+        named = [each for each in hosts if each.name == name]
+        if not named:
+            raise BadRequest(f"--shut-out: there is no master or node {name!r}: see `orchestr8 cert status`")
+        if all(each.is_present and each.title not in rotation.problems for each in named):
+            raise Conflict(f"--shut-out: {name} takes part in the rotation and need not be shut out")
+    return replace(rotation, shut_out=tuple(sorted({*rotation.shut_out, *names})))
+
+
+def needs_new_ca(rotation: Rotation, hosts: Sequence[Host], holds_key: Mapping[str, bool]) -> bool:
+    """Tell whether the leader makes a CA: none was made yet, or its key was lost with the master that made it.
+
+    ``holds_key`` has the masters that answered. After TRUST a majority had the key, and the CA has signed: then it is
+    given up only if no voter is left that could have it.
+    """
+    if any(holds_key.values()) or rotation.step > Step.SIGN:
+        return False
+    asked = (each for each in hosts if each.is_voter and (each.is_present or rotation.step == Step.SIGN))
+    return not rotation.new or all(each.name in holds_key for each in asked)
+
+
+def with_new_ca(rotation: Rotation, fingerprint: str) -> Rotation:
+    generation = rotation.generation + bool(rotation.new)  # a master that comes back with the lost key gives it up
+    return replace(rotation, generation=generation, new=fingerprint, step=Step.TRUST, confirmed={}, problems={})
+
+
+def with_answers(rotation: Rotation, answers: Mapping[str, str], now: dt.datetime) -> Rotation:
+    """Note by ``Host.title`` what keeps hosts from the present step; "" confirms it."""
+    confirmed = dict(rotation.confirmed)
+    for title in (title for title, problem in answers.items() if not problem):
+        confirmed[title] = Confirmation(rotation.step, confirmed[title].since if title in confirmed else now)
+    problems = {title: problem for title, problem in {**rotation.problems, **answers}.items() if problem}
+    return replace(rotation, confirmed=confirmed, problems=problems)
+
+
+def waiting_for(rotation: Rotation, hosts: Sequence[Host]) -> list[Host]:
+    """Return the hosts that must confirm the present step before the next one."""
+    behind = [each for each in hosts if not rotation.has_confirmed(each, rotation.step)]
+    needs_all = rotation.step in (Step.SIGN, Step.DROP)
+    needed = [each for each in behind if (each.is_present or needs_all) and each.name not in rotation.shut_out]
+    voters_behind = [each for each in behind if each.is_voter]
+    has_majority = 2 * len(voters_behind) < sum(each.is_voter for each in hosts)
+    return needed or ([] if has_majority else voters_behind)
+
+
+def advanced(rotation: Rotation, hosts: Sequence[Host], now: dt.datetime) -> Rotation:
+    """Return the rotation at its next step if that is due, else as it is."""
+    if not rotation.new or rotation.finished_at is not None or waiting_for(rotation, hosts):
+        return rotation
+    if rotation.step == Step.DROP:
+        return replace(rotation, finished_at=now, problems={})
+    if rotation.step == Step.SIGN and now < rotation.drop_at:
+        return rotation
+    return replace(rotation, step=Step(rotation.step + 1))
+
+
+def rests(rotation: Rotation, hosts: Sequence[Host], now: dt.datetime) -> bool:
+    """Tell whether all is done that can be done today: the overlap runs, or the old CA is dropped."""
+    if rotation.finished_at is not None:
+        return True
+    waiting = waiting_for(rotation, hosts)
+    if any(each.is_present for each in waiting):
+        return False
+    return bool(waiting) if rotation.step == Step.DROP else rotation.step == Step.SIGN and now < rotation.drop_at
+
+
+_DOING = {
+    Step.TRUST: "hosts learn to trust the new CA",
+    Step.SIGN: "hosts and pods get certificates and tokens of the new CA",
+    Step.SERVE: "servers change to the new CA",
+    Step.DROP: "the masters have dropped the old CA",
+}
+
+
+def describe(rotation: Rotation, hosts: Sequence[Host]) -> str:
+    """Say in one line what the rotation does and whom it waits for."""
+    if rotation.finished_at is not None:
+        return f"the old CA was dropped on {rotation.finished_at:%Y-%m-%d %H:%M} UTC"
+    waiting = ", ".join(_with_reason(each, rotation) for each in waiting_for(rotation, hosts))
+    if not waiting and rotation.step == Step.SIGN:
+        return f"both CAs are trusted, and the old one is dropped on {rotation.drop_at:%Y-%m-%d %H:%M} UTC"
+    return _DOING[rotation.step] + (f"; waiting for {waiting}" if waiting else "")
+
+
+def _with_reason(host: Host, rotation: Rotation) -> str:
+    reason = rotation.problems.get(host.title, "") if host.is_present else "away"
+    return f"{host.title} ({reason})" if reason else host.title

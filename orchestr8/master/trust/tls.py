@@ -1,0 +1,86 @@
+"""Keep a master's own certificates, in its key folder and in the TLS contexts of its servers and clients."""
+
+from __future__ import annotations
+
+import random
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+
+import trio
+
+from orchestr8.clock import Clock
+from orchestr8.errors import ConfigError
+from orchestr8.pki import authorities, ca, certificates, join, revocations, tls_contexts
+from orchestr8.pki.authorities import Authorities
+from orchestr8.pki.files import TlsIdentity
+from orchestr8.pki.revocations import Revocations
+from orchestr8.pki.trust import Trust
+from orchestr8.rpc.network import TlsNetwork
+from orchestr8.rpc.service import PeerCertificate
+
+
+class MasterTls:
+    """Provide the ``trust``, the RPC ``network`` and the context of the ``api`` of the master ``name``."""
+
+    def __init__(self, folder: Path, name: str, addresses: Sequence[str], clock: Clock) -> None:
+        """Load what is in ``folder``. Raise ConfigError if the master was never set up. This blocks."""
+        own = authorities.load(folder)
+        if own is None:
+            raise ConfigError(
+                f"{folder} has no cluster CA: run `orchestr8 master init` on the first master,"
+                " `orchestr8 join ADDRESS TOKEN --master` on the others"
+            )
+        ca.check_dates(own.server, clock.now())
+        self._folder, self._name, self._addresses, self._clock = folder, name, addresses, clock
+        self._authorities = own
+        self._writing = trio.Lock()
+        self._identity = self._renewed(own)
+        self.trust = Trust(own, revocations.load(folder))
+        self.api = tls_contexts.api_server(self._identity)
+        self.network = TlsNetwork(client=self._client(), server=tls_contexts.rpc_server(self._identity))
+
+    @property
+    def certificate(self) -> PeerCertificate:
+        return certificates.as_peer(self._identity.certificate_pem)
+
+    async def renew_when_due(self, chance: random.Random) -> None:
+        """Renew the master's certificate in time, for ever."""
+
+        async def renew(_old: TlsIdentity) -> TlsIdentity:
+            await self.use_authorities(self._authorities)
+            return self._identity
+
+        await join.renew_when_due(self._identity, renew, self._clock, chance)
+
+    async def use_authorities(self, wanted: Authorities) -> None:
+        """Save the authorities, and use them for new connections. Raise OSError."""
+        async with self._writing:
+            newest = max(wanted, self._authorities, key=lambda each: each.version)
+            self._identity = await trio.to_thread.run_sync(self._renewed, newest)
+            self._authorities = newest
+            self.network.use(client=self._client(), server=tls_contexts.rpc_server(self._identity))
+            # A context cannot forget a CA. ``Trust.check`` refuses a dropped one, and can tell the client why.
+            self.api.load_verify_locations(cadata=newest.bundle_pem.decode("ascii"))
+            tls_contexts.reload(self.api, self._identity)
+
+    async def save_revocations(self, revoked: Revocations) -> None:
+        await trio.to_thread.run_sync(revocations.save, self._folder, revoked)
+
+    def _renewed(self, own: Authorities) -> TlsIdentity:
+        if own.generation:
+            authorities.save(self._folder, own)
+        return join.master_identity(self._folder, own, self._name, self._addresses, self._clock.now())
+
+    def _client(self) -> ssl.SSLContext:
+        """Return the context for calls to other masters.
+
+        Its certificate is of the new CA before that of the servers is: a master that misses the drop is still let in.
+        """
+        own, identity = self._authorities, self._identity
+        if own.signer is not own.server:
+            subject = certificates.master(self._name, self._addresses)
+            key = ca.key_from_pem(identity.key_pem).public_key()
+            certificate_pem = certificates.issue(own.signer, key, subject, self._clock.now())
+            identity = TlsIdentity(identity.ca_pem, certificate_pem, identity.key_pem)
+        return tls_contexts.rpc_client(identity.ca_pem, identity)

@@ -1,0 +1,118 @@
+"""Follows a rotation of the cluster's CA on this node: its own certificate, the kubelet's API, and the pods' files.
+
+    pki.trust               {ca_pem, signer, key_id}   -> what is not done yet, in words; "" confirms the step
+    pki.certificate         {}                         -> what the node's certificate says
+    kubelet.forget_clients  {}                         -> {}: a certificate was revoked
+
+Each is a stream with one message, so that any master can relay it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Protocol
+
+import msgspec
+import trio
+
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
+from orchestr8.errors import Orchestr8Error, Unavailable
+from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.service import MASTERS, MessageStream, PeerCertificate, RpcPeer, RpcService
+from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
+from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.agent.volumes.tokens import ServiceAccountTokens
+
+_FILES_SECONDS = 8.0  # then the leader is told which pods are behind, and asks again
+_LOOK_SECONDS = 0.25
+
+
+class NodeIdentity(Protocol):
+    """Keeps the node's certificate (worker/identity.py)."""
+
+    @property
+    def certificate(self) -> PeerCertificate: ...
+    async def follow(self, connection: RpcConnection, ca_pem: bytes, signer: str) -> None: ...
+
+
+class _Wanted(msgspec.Struct, frozen=True):
+    """Holds the CAs to trust, and the name and the key's id of the one that signs."""
+
+    ca_pem: bytes
+    signer: str
+    key_id: str
+
+
+class NodeTrust:
+    """Serves the streams. ``identity`` None: the node's connections need no certificate."""
+
+    def __init__(
+        self,
+        host: Host,
+        identity: NodeIdentity | None,
+        kubelet: KubeletServer,
+        tokens: ServiceAccountTokens,
+        tasks: Mapping[str, PodTask],
+        connection: Callable[[], RpcConnection | None],
+    ) -> None:
+        self._host = host
+        self._identity = identity
+        self._kubelet = kubelet
+        self._tokens = tokens
+        self._tasks = tasks
+        self._connection = connection
+        streams = {"pki.trust": self._trust, "pki.certificate": self._show, "kubelet.forget_clients": self._forget}
+        self.service = RpcService(streams=streams, roles=(MASTERS,))
+
+    async def _show(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
+        await stream.send(msgspec.to_builtins(self._identity.certificate) if self._identity is not None else {})
+
+    async def _forget(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
+        self._kubelet.forget_clients()
+        await stream.send({})
+
+    async def _trust(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        try:
+            problem = await self._follow(msgspec.convert(params, _Wanted))
+        except Orchestr8Error as error:
+            problem = error.message
+        except OSError as error:
+            problem = f"its key folder cannot be written: {error.strerror or error}"
+        await stream.send(problem)
+
+    async def _follow(self, wanted: _Wanted) -> str:
+        if (connection := self._connection()) is None:
+            raise Unavailable("it has no session with a master")
+        if self._identity is not None:
+            await self._identity.follow(connection, wanted.ca_pem, wanted.signer)
+            if self._identity.certificate.issuer != wanted.signer:
+                return "its master has not signed with the new CA yet"
+        if not await self._kubelet.follow(wanted.ca_pem):
+            return "the kubelet's API has no new certificate yet"
+        deadline, behind = trio.current_time() + _FILES_SECONDS, list(self._tasks.values())
+        while behind := [task for task in behind if await self._is_behind(task, wanted)]:
+            if trio.current_time() >= deadline:
+                return f"pod {behind[0].pod.metadata.namespace}/{behind[0].pod.metadata.name} has old files: delete it"
+            await trio.sleep(_LOOK_SECONDS)
+        return ""
+
+    async def _is_behind(self, task: PodTask, wanted: _Wanted) -> bool:
+        """Tell whether a pod's token or ca.crt is not as wanted yet, and have the token renewed."""
+        pod = task.pod
+        if pod.has_finished or pod.metadata.deletion_timestamp is not None:
+            return False
+        if await self._tokens.expire_unless_signed_by(pod, wanted.key_id):
+            task.configuration_changed()
+            return True
+        contents = [await self._host.read_volume_file(pod.metadata.uid, *file) for file in _ca_files(pod)]
+        return any(content and content != wanted.ca_pem for content in contents)
+
+
+def _ca_files(pod: Pod) -> Iterator[tuple[str, str]]:
+    """Yield volume and path of each ca.crt that lies beside a token."""
+    for volume in pod.spec.volumes:
+        for source in volume.projected.sources if volume.projected is not None else ():
+            if source.config_map is not None and source.config_map.name == ROOT_CA:
+                yield from ((volume.name, item.path) for item in source.config_map.items if item.key == ROOT_CA_ENTRY)
