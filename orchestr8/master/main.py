@@ -60,6 +60,9 @@ from orchestr8.master.trust.keeper import KeyFolder, TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls
+from orchestr8.master.upgrade.driver import drive_upgrades
+from orchestr8.master.upgrade.endpoints import UpgradeHandler
+from orchestr8.master.upgrade.hosts import ClusterHosts
 from orchestr8.names import NameGenerator, host_port, system_name_generator
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
@@ -79,6 +82,8 @@ from orchestr8.rpc.ping import is_reachable
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcService
 from orchestr8.supervise import Lifetime
+from orchestr8.upgrade.inbox import HostEnd, Inbox, host_service
+from orchestr8.upgrade.messages import MASTER
 
 _QUORUM_PATIENCE_SECONDS = 10.0  # how long readiness waits for the others; a first master must not wait for ever
 _STATUS_LINE_SECONDS = 5.0
@@ -105,6 +110,7 @@ class MasterContext:
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
     instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
     key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
+    inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
 
 
 class ServeApi(Protocol):
@@ -153,6 +159,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 probe_port,
                 Instruments.of(settings.master.name, master=settings.master),
                 key_folder=tls,
+                inbox=Inbox(MASTER),
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
@@ -209,6 +216,12 @@ async def serve_master(
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
         async with trio.open_nursery() as nursery:
+            if context.inbox is not None:
+                hosts = ClusterHosts(store, nodes.workers, context.inbox)
+                offered.include(host_service(context.inbox))
+                manager = backups.keeper if backups is not None else None
+                deps = replace(deps, upgrades=UpgradeHandler(store, hosts, manager, context.names, context.clock))
+                nursery.start_soon(drive_upgrades, store, hosts, context.names)
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)
             if context.encryption is not None:

@@ -26,6 +26,7 @@ from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.master.problems.masters import Replication, master_problems, state_differs
+from orchestr8.master.upgrade import record
 from orchestr8.problems import Problem, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority
@@ -63,8 +64,10 @@ def cluster_status(
     alarms = [state_differs(raft.audit)] if raft.audit is not None and raft.audit.differs else []
     of_masters = master_problems(raft, members, progress, has_quorum(raft))
     problems = worst_first([*of_masters, *measured, *state_problems(view, now)])
+    upgrade = record.read(view)[0]
     return {
         **master_list(raft, members, progress),
+        "upgrade": upgrade and record.as_json(upgrade),
         "nodes": nodes,
         "network": _network_json(cluster_settings, stored_nodes),
         "pods": dict(sorted(phases.items())),

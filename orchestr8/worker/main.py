@@ -21,6 +21,8 @@ from orchestr8.errors import ConfigError
 from orchestr8.pki import files
 from orchestr8.rpc.network import split_address
 from orchestr8.supervise import Lifetime
+from orchestr8.upgrade.inbox import Inbox, host_service
+from orchestr8.upgrade.messages import WORKER
 from orchestr8.worker import lifecycle, requirements
 from orchestr8.worker.agent.agent import run_agent
 from orchestr8.worker.agent.context import AgentSettings
@@ -85,7 +87,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 run_dir=run_dir,
                 instruments=Instruments.of(worker.name, worker=worker),
                 identity=own,
-                host_services=(host_control_service(worker),),
+                host_services=(host_control_service(worker), host_service(Inbox(WORKER))),
             )
             shutdown = await nursery.start(agent)
             lifetime.ready(f"node {worker.name} runs its pods")

@@ -82,6 +82,12 @@ class CertificateEndpoints(Protocol):
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
 
 
+class UpgradeEndpoints(Protocol):
+    """Serve the paths below /orchestr8/v1/upgrade (master/upgrade/endpoints.py)."""
+
+    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
+
+
 class Sessions(Protocol):
     """Open streams to workers. Raises Unavailable when no master has a connection to ``node``."""
 
@@ -146,6 +152,7 @@ class ApiDeps:
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
     doctor_fn: Callable[[], Awaitable[Any]] | None = None
     backups: BackupEndpoints | None = None
+    upgrades: UpgradeEndpoints | None = None
     certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None

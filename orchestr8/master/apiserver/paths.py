@@ -68,6 +68,8 @@ class PathHandler:
             return await self._volumes.answer(request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "masters"]:
             return await masters.answer(self._deps, request, parts[3:])
+        if parts[:3] == ["orchestr8", "v1", "upgrade"] and self._deps.upgrades is not None:
+            return await self._deps.upgrades.answer(request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "images"]:
             return await images.answer(self._deps, request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "nodes"]:

@@ -39,6 +39,7 @@ _WORKER_STREAMS = (
     "host.check",
     "host.control",
     "kubelet.get",
+    "upgrade.host",
     "kubelet.forget_clients",
     "pki.certificate",
     "pki.trust",

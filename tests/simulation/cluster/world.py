@@ -36,6 +36,7 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
 from orchestr8.store.command import Key
 from orchestr8.supervise import Lifetime
+from orchestr8.upgrade.inbox import HostEnd, host_service
 from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.context import AgentSettings
 from tests.fakes.host import FakeHost
@@ -139,6 +140,7 @@ class SimMaster:
             ping=ping,
             instruments=world.instruments(self.name),
             key_folder=self.keys,
+            inbox=world.inbox("master", self.name),
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -213,7 +215,9 @@ class SimWorker:
 
     async def _run(self, task_status: trio.TaskStatus[None]) -> None:
         world = self._world
-        settings = AgentSettings(node_name=self.name, node_ip=self.ip, masters=tuple(world.members.values()))
+        inbox, masters = world.inbox("worker", self.name), tuple(world.members.values())
+        version = f"v{inbox.version}" if inbox else ""
+        settings = AgentSettings(node_name=self.name, node_ip=self.ip, masters=masters, version=version)
         network = world.network.host(self.name, [NODES], f"{self.name}:0", f"system:node:{self.name}")
         with trio.CancelScope() as scope:
             self._scope = scope
@@ -227,6 +231,7 @@ class SimWorker:
                 rpc_network=network,
                 clock=world.clock,
                 random=world.random,
+                host_services=[host_service(inbox)] if inbox else [],
                 instruments=world.instruments(self.name),
             )
 
@@ -252,6 +257,7 @@ class World:
     def __init__(self, seed: int, nursery: trio.Nursery, masters: int, workers: int) -> None:
         self.seed = seed
         self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
+        self.inbox: Callable[[str, str], HostEnd | None] = lambda role, name: None  # for `upgrade`
         self.random = Random(seed)
         self.nursery = nursery
         self.clock = Clock(EPOCH_SECONDS)

@@ -1,0 +1,198 @@
+"""Serve upgrades at /orchestr8/v1/upgrade, for administrators only. Any master answers; the leader does the work.
+
+    GET    upgrade                                   {upgrade}: the last one, or null
+    GET    upgrade/hosts                             {obstacles, byHand}: the hosts that cannot upgrade themselves
+    PUT    upgrade/file?version=V&offset=N   bytes   the next piece of a release's file; an empty one ends it
+    DELETE upgrade/file                              forget it
+    POST   upgrade/start      {version, ...}         check the file and the hosts, make a backup, and begin
+    POST   upgrade/rollback, .../resume   {...}      go back to the version before; go on after a pause or a failure
+    POST   upgrade/pause                             begin with no further host
+
+A POST answers {upgrade, obstacles, byHand}. With an obstacle, or with ``dryRun``, it has changed nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api import kinds
+from orchestr8.backup.manager import BackupManager
+from orchestr8.clock import Clock, to_seconds
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.upgrade import checks, record
+from orchestr8.master.upgrade.decide import Observation
+from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, WAITING, Upgrade
+from orchestr8.names import NameGenerator
+from orchestr8.raft.store import ReplicatedStore
+from orchestr8.upgrade.messages import TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, Version, WritePiece
+
+_WORKERS_AT_ONCE = 3
+_TIMEOUT_SECONDS = 120
+_ATTEMPTS = 5
+
+
+class _Params(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    version: Version | None = None
+    dry_run: bool = False
+    pause_after: str = ""
+    workers_at_once: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    timeout_seconds: Annotated[int, msgspec.Meta(ge=TRIAL_SECONDS_MIN, le=TRIAL_SECONDS_MAX)] | None = None
+
+
+class UpgradeHandler:
+    """Answers for upgrades. Without ``backups`` none is made first."""
+
+    def __init__(
+        self,
+        store: ReplicatedStore,
+        hosts: ClusterHosts,
+        backups: BackupManager | None,
+        names: NameGenerator,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._hosts = hosts
+        self._backups = backups
+        self._names = names
+        self._clock = clock
+
+    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
+        """Answer a request; ``rest`` is the path behind /orchestr8/v1/upgrade."""
+        if not is_admin(identity, self._store.view()):
+            raise Forbidden(f'User "{identity.user}" may not upgrade the cluster: only its administrators may')
+        return Response(body=msgspec.json.encode(await self._answer(request, rest)))
+
+    async def _answer(self, request: Request, rest: list[str]) -> dict[str, Any]:
+        match request.method, rest:
+            case "GET", []:
+                last, _ = await self._last()
+                return {"upgrade": last and record.as_json(last)}
+            case "GET", ["hosts"]:
+                seen = await self._hosts.observe()
+                return {"obstacles": checks.by_hand_obstacles(seen), "byHand": checks.by_hand(seen)}
+            case "PUT", ["file"]:
+                _refuse_if_busy(record.read(self._store.view())[0])
+                await self._hosts.own.answer(_piece(request))
+                return {}
+            case "DELETE", ["file"]:
+                _refuse_if_busy((await self._last())[0])
+                await self._hosts.own.discard()
+                return {}
+            case "POST", ["start"]:
+                return await self._start(request.json(_Params))
+            case "POST", ["rollback" | "resume" as verb]:
+                return await self._continue(request.json(_Params), back=verb == "rollback")
+            case "POST", ["pause"]:
+                return await self._pause()
+        raise NotFound(NO_SUCH_RESOURCE)
+
+    async def _last(self) -> tuple[Upgrade | None, int]:
+        await self._store.read_barrier()
+        return record.read(self._store.view())
+
+    async def _start(self, params: _Params) -> dict[str, Any]:
+        if params.version is None:
+            raise BadRequest("version is missing: name the one whose file was sent")
+        last, revision = await self._last()
+        _refuse_if_busy(last)
+        manifest = await self._hosts.own.verify(params.version)
+        seen = await self._hosts.observe()
+        upgrade = Upgrade(
+            id="",
+            version=manifest.version,
+            from_version=checks.oldest_version(seen),
+            old_level=kinds.LEVEL,
+            started_at=to_seconds(self._clock.now()),
+            workers_at_once=_WORKERS_AT_ONCE,
+            timeout_seconds=_TIMEOUT_SECONDS,
+        )
+        if last is not None and not last.rollback:
+            if last.version == upgrade.version:  # typed again: the way back stays the same
+                upgrade = last
+            elif last.from_version == upgrade.from_version:  # this master may know more than that version does
+                upgrade = replace(upgrade, old_level=last.old_level, backup=last.backup)
+        upgrade = self._planned(upgrade, params, seen)
+        return await self._begin(upgrade, revision, params, seen, checks.upgrade_obstacles(upgrade, seen, manifest))
+
+    async def _continue(self, params: _Params, *, back: bool) -> dict[str, Any]:
+        last, revision = await self._last()
+        if last is None:
+            raise NotFound(
+                "`orchestr8 upgrade` has not upgraded this cluster: there is nothing to go on with or back from"
+            )
+        if not back and last.state == RUNNING and params == _Params():
+            return _answer(last)
+        _refuse_if_busy(last)
+        if back and not last.rollback:
+            now = to_seconds(self._clock.now())
+            last = replace(last, rollback=True, version=last.from_version, from_version=last.version, started_at=now)
+        seen = await self._hosts.observe()
+        upgrade = self._planned(last, params, seen)
+        return await self._begin(upgrade, revision, params, seen, checks.continuing_obstacles(upgrade, seen))
+
+    async def _pause(self) -> dict[str, Any]:
+        for _ in range(_ATTEMPTS):
+            last, revision = await self._last()
+            if last is None or last.state != RUNNING:
+                raise Conflict("no upgrade is running")
+            paused = replace(last, state=PAUSED, message="", pause_after="")
+            try:
+                await self._write(paused, revision)
+            except Conflict:
+                continue  # the leader has stored a step meanwhile
+            return _answer(paused)
+        raise Conflict("the upgrade goes on faster than it can be paused: try again")
+
+    def _planned(self, upgrade: Upgrade, params: _Params, seen: Observation) -> Upgrade:
+        upgrade = replace(
+            upgrade,
+            id=self._names.uid(),
+            message="",
+            pause_after=params.pause_after,
+            workers_at_once=params.workers_at_once or upgrade.workers_at_once,
+            timeout_seconds=params.timeout_seconds or upgrade.timeout_seconds,
+        )
+        upgrade = checks.with_steps(upgrade, seen)
+        return replace(upgrade, state=RUNNING if upgrade.having(WAITING) else DONE)
+
+    async def _begin(
+        self, upgrade: Upgrade, revision: int, params: _Params, seen: Observation, obstacles: list[str]
+    ) -> dict[str, Any]:
+        # A record of an upgrade that changes no host would only replace the way back.
+        is_needless = upgrade.version == upgrade.from_version and not upgrade.having(WAITING, AWAY)
+        if not (obstacles or params.dry_run or is_needless):
+            if params.version is not None and upgrade.having(WAITING) and self._backups is not None:
+                made = await self._backups.create("before upgrade")
+                upgrade = replace(upgrade, backup=upgrade.backup or made.name)
+            await self._write(upgrade, revision)
+        return {**_answer(upgrade), "obstacles": obstacles, "byHand": checks.by_hand(seen), "leader": seen.leader}
+
+    async def _write(self, upgrade: Upgrade, revision: int) -> None:
+        await self._store.propose(record.write(self._store.view(), upgrade, revision, self._names.uid()))
+
+
+def _answer(upgrade: Upgrade) -> dict[str, Any]:
+    return {"upgrade": record.as_json(upgrade), "obstacles": [], "byHand": []}
+
+
+def _refuse_if_busy(last: Upgrade | None) -> None:
+    if last is not None and last.is_busy:
+        raise Conflict(
+            f"an upgrade is under way, {record.summary(last)}: follow it with `orchestr8 upgrade`, or halt it with"
+            " `orchestr8 upgrade --pause`"
+        )
+
+
+def _piece(request: Request) -> WritePiece:
+    piece = {"version": request.query.text("version"), "offset": request.query.number("offset"), "data": request.body}
+    try:
+        return msgspec.convert(piece, WritePiece)
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"give version=VERSION&offset=BYTES: {error}") from error

@@ -1,0 +1,98 @@
+"""Ask the masters and workers of the cluster about an upgrade, over the connections that it has anyway."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.master.nodes.sessions import WorkerSessions
+from orchestr8.master.upgrade.decide import Copy, HostState, Observation
+from orchestr8.master.upgrade.record import Target
+from orchestr8.raft.store import ReplicatedStore
+from orchestr8.upgrade.inbox import HostEnd
+from orchestr8.upgrade.messages import MASTER, STREAM, WORKER, AskReport, HostReport, Question, ReadPiece, WritePiece
+
+_ANSWER_SECONDS = 60.0
+_REPORT_SECONDS = 5.0
+_LAG_ENTRIES = 100  # a master that is further behind is still catching up
+_TOO_OLD = HostReport(version="", obstacle="its version has no `orchestr8 upgrade`")
+
+
+class ClusterHosts:
+    """Reaches every host from this master; ``own`` is its own host."""
+
+    def __init__(self, store: ReplicatedStore, sessions: WorkerSessions, own: HostEnd) -> None:
+        self.own = own
+        self._store = store
+        self._sessions = sessions
+
+    async def ask(self, target: Target, question: Question) -> Any:
+        """Return the host's answer. Raises what it raises, and Unavailable."""
+        if target == (MASTER, self._store.node_id):
+            return await self.own.answer(question)
+        open_stream = self._sessions.open_master_stream if target.role == MASTER else self._sessions.open_stream
+        params = msgspec.to_builtins(question, builtin_types=(bytes,))
+        with trio.move_on_after(_ANSWER_SECONDS), contextlib.suppress(trio.EndOfChannel):
+            async with open_stream(target.name, STREAM, params) as stream:
+                return await stream.receive()
+        raise Unavailable(f"{target} does not answer")
+
+    async def copy(self, target: Target, copy: Copy) -> None:
+        """Pass a release's file on, a piece at a time. Raises what ``ask`` does; for the source only Unavailable."""
+        offset = 0
+        while True:
+            try:
+                data = msgspec.convert(await self.ask(copy.source, ReadPiece(copy.version, offset)), bytes)
+            except (Orchestr8Error, msgspec.ValidationError) as error:
+                raise Unavailable(f"{copy.source} does not send the file: {error}") from error
+            await self.ask(target, WritePiece(copy.version, offset, data))
+            if not data:
+                return
+            offset += len(data)
+
+    async def observe(self, is_asked: Callable[[Target], bool] = lambda target: True) -> Observation:
+        """Return what can be seen of the cluster now, without durations. Raises Unavailable without a leader."""
+        reports: dict[Target, HostReport] = {}
+
+        async def ask(target: Target) -> None:
+            with trio.move_on_after(_REPORT_SECONDS):
+                try:
+                    reports[target] = msgspec.convert(await self.ask(target, AskReport()), HostReport)
+                except (NotFound, Forbidden):
+                    reports[target] = _TOO_OLD
+                except (Orchestr8Error, msgspec.ValidationError):
+                    return
+
+        async with trio.open_nursery() as nursery:
+            masters = [Target(MASTER, name) for name in self._store.members().members]
+            workers = [Target(WORKER, node.metadata.name) for node in self._store.view().list(Node)]
+            for target in filter(is_asked, (*masters, *workers)):
+                nursery.start_soon(ask, target)
+        progress = await self._store.admin.progress()
+        members, view = self._store.members(), self._store.view()
+        hosts = {}
+        for name in members.members:
+            follows = name in progress and progress[name].connected and progress[name].lag_entries <= _LAG_ENTRIES
+            hosts[Target(MASTER, name)] = HostState(healthy=follows, report=reports.get(Target(MASTER, name)))
+        for node in view.list(Node):
+            target = Target(WORKER, node.metadata.name)
+            hosts[target] = HostState(healthy=_is_ready(node, reports.get(target)), report=reports.get(target))
+        return Observation(
+            leader=self._store.status().leader or "",
+            leader_version=self.own.version,
+            voters=tuple(members.voters),
+            level=view.level,
+            hosts=hosts,
+        )
+
+
+def _is_ready(node: Node, report: HostReport | None) -> bool:
+    """Tell whether the node is Ready by the word of the version that runs now: it stays so during a restart."""
+    said_by = node.status.node_info.kubelet_version if node.status.node_info else ""
+    return node.is_ready and (report is None or not report.version or said_by == f"v{report.version}")

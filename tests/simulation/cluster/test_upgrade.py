@@ -1,0 +1,146 @@
+"""Upgrade real masters and workers on a virtual clock, through the API; only root's side of each host is a fake."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+from urllib.parse import parse_qsl
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from orchestr8.api.pods.pod import Pod
+from orchestr8.errors import BadRequest, Conflict, Forbidden
+from orchestr8.master.apiserver.messages import Identity, Query, Request
+from orchestr8.master.upgrade import record
+from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
+from tests.simulation.cluster import checks
+from tests.simulation.cluster.client import Client, stateful_set
+from tests.simulation.cluster.world import World
+
+OLD, NEW = "1.0", "2.0"
+ADMIN = Identity("admin", ("system:masters",))
+
+
+class Upgrading:
+    """Holds a world whose hosts restart their role when their version changes."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.roles = {**world.masters, **world.workers}
+        self.hosts = {name: FakeUpgradeHost(name, OLD, lambda name=name: self._restart(name)) for name in self.roles}
+        self.older: set[str] = set()
+        world.inbox = lambda role, name: None if name in self.older else FakeInbox(self.hosts[name], role)
+
+    def _restart(self, name: str) -> None:
+        async def restart() -> None:
+            if self.roles[name].running:
+                await self.roles[name].kill()
+                await trio.sleep(1)
+                await self.roles[name].start()
+
+        self.world.nursery.start_soon(restart)
+
+    async def run_hosts(self) -> None:
+        while True:
+            await trio.sleep(0.5)
+            for host in self.hosts.values():
+                host.tick(trio.current_time())
+
+    async def ask(self, method: str, path: str, body: Any = None, *, query: str = "", who: Identity = ADMIN) -> Any:
+        data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
+        request = Request(method, path, Query(parse_qsl(query)), body=data)
+        return json.loads((await self.world.api()[-1].upgrades.answer(request, path.split(), who)).body)
+
+    async def start(self, **params: Any) -> Any:
+        for offset, piece in ((0, CONTENT), (len(CONTENT), b"")):
+            await self.ask("PUT", "file", piece, query=f"version={NEW}&offset={offset}")
+        return await self.ask("POST", "start", {"version": NEW, **params})
+
+    async def until(self, holds: Callable[[record.Upgrade], object]) -> record.Upgrade:
+        with trio.fail_after(600):
+            while True:
+                await trio.sleep(0.2)
+                newest = max(self.world.stores(), key=lambda store: store.revision, default=None)
+                if newest and (upgrade := record.read(newest.view())[0]) and holds(upgrade):
+                    return upgrade
+
+    def leader(self) -> str:
+        return next(store.node_id for store in self.world.stores() if store.leads)
+
+    def old_hosts(self) -> list[str]:
+        return [name for name, host in self.hosts.items() if host.version == OLD]
+
+
+@asynccontextmanager
+async def upgrading(masters: int = 3, older: tuple[str, ...] = ()) -> AsyncIterator[Upgrading]:
+    async with trio.open_nursery() as nursery:
+        made = Upgrading(World(1, nursery, masters, 2))
+        made.older.update(older)
+        await made.world.start()
+        nursery.start_soon(made.run_hosts)
+        await trio.sleep(10)
+        yield made
+        nursery.cancel_scope.cancel()
+
+
+async def test_it_ends_although_the_leader_dies_for_good_and_its_pods_stay(autojump_clock: MockClock) -> None:
+    async with upgrading(masters=5) as cluster:
+        world = cluster.world
+        await Client(world).create(stateful_set(checks.ORDERED, 2))
+        await trio.sleep(10)
+        pods = {pod.metadata.uid: pod.status.container_statuses for pod in world.stores()[0].view().list(Pod)}
+        assert (await cluster.start())["obstacles"] == []
+        await cluster.until(lambda upgrade: upgrade.having(record.DONE))
+        dead = cluster.leader()
+        await world.masters[dead].kill()
+        await cluster.until(lambda upgrade: upgrade.state == record.DONE)
+        assert cluster.old_hosts() == [dead]
+        await world.masters[dead].start()
+        await cluster.until(lambda upgrade: upgrade.state == record.DONE and not upgrade.having(record.AWAY))
+        assert all(
+            host.history == [OLD, NEW] and host.bytes_received == len(CONTENT) for host in cluster.hosts.values()
+        )
+        assert len(pods) == 2
+        assert pods == {pod.metadata.uid: pod.status.container_statuses for pod in world.stores()[0].view().list(Pod)}
+
+
+async def test_a_single_master_confirms_itself_pauses_and_goes_back(autojump_clock: MockClock) -> None:
+    async with upgrading(masters=1) as cluster:
+        cluster.hosts["w2"].is_full = True
+        await cluster.start()
+        with pytest.raises(Conflict, match="an upgrade is under way"):
+            await cluster.ask("POST", "rollback")
+        stopped = await cluster.until(lambda upgrade: not upgrade.is_busy)
+        assert (stopped.message, cluster.old_hosts()) == ("worker w2: the disk is full", ["m1", "w1", "w2"])
+        cluster.hosts["w2"].is_full = False
+        await cluster.ask("POST", "resume")
+        await cluster.until(lambda upgrade: cluster.hosts["w1"].trial)
+        await cluster.ask("POST", "pause")
+        assert (await cluster.until(lambda upgrade: not upgrade.is_busy)).state == record.PAUSED
+        assert cluster.old_hosts() == ["w2"]
+        status = await cluster.world.api()[0].status_fn()
+        assert status["upgrade"]["line"] == "to 2.0: paused, 2 of 3 hosts"
+        await cluster.ask("POST", "rollback")
+        await cluster.until(lambda upgrade: upgrade.state == record.DONE)
+        assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]
+
+
+async def test_older_hosts_strangers_and_bad_parameters_change_nothing(autojump_clock: MockClock) -> None:
+    async with upgrading(older=("m1", "w2")) as cluster:
+        for answer in (await cluster.ask("GET", "hosts"), await cluster.start()):
+            assert answer["byHand"] == ["m1", "w2"]
+            assert answer["obstacles"][0].startswith("m1, w2: cannot upgrade itself, as its version has no")
+        for method, path in (("GET", ""), ("PUT", "file"), ("POST", "start"), ("POST", "rollback")):
+            with pytest.raises(Forbidden):
+                await cluster.ask(method, path, who=Identity("anna"))
+        for query in ("version=../../x&offset=0", "version=2.0", "version=2.0&offset=-1"):
+            with pytest.raises(BadRequest):
+                await cluster.ask("PUT", "file", b"x", query=query)
+        for params in ({"workersAtOnce": 0}, {"timeoutSeconds": 1}, {"pauseafter": "m1"}):
+            with pytest.raises(BadRequest):
+                await cluster.start(**params)
+        assert await cluster.ask("GET", "") == {"upgrade": None}

@@ -1,0 +1,183 @@
+"""The order of an upgrade, what stops it, and that it ends well whatever happens meanwhile."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from orchestr8.master.upgrade import record
+from orchestr8.master.upgrade.decide import Observation, after_restore
+from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, STOPPED
+from tests.fakes.upgrade_host import FakeUpgradeHost
+from tests.unit.master.upgrade.model import NEW, OLD, Model
+
+
+def on(model: Model, version: str) -> list[str]:
+    return [name for name, each in model.versions().items() if each == version]
+
+
+def test_masters_go_one_at_a_time_the_leader_last_then_one_worker_then_several() -> None:
+    model = Model(workers="w1 w2 w3 w4 w5")
+    assert model.run() == DONE
+    assert model.order() == [["m2"], ["m3"], ["m1"], ["w1"], ["w2", "w3", "w4"], ["w5"]]
+    assert record.summary(model.upgrade) == "to 2.0: done, 8 of 8 hosts"
+
+
+@pytest.mark.parametrize(("masters", "workers"), [("m1", "m1"), ("m1 m2", "w1"), ("m1 m2 m3", "m1 m2 m3"), ("m1", "")])
+def test_every_host_switches_once_whatever_roles_it_has(masters: str, workers: str) -> None:
+    model = Model(masters, workers)
+    assert model.run() == DONE
+    assert all(host.history == [OLD, NEW] and not host.received for host in model.hosts.values())
+
+
+def test_no_host_restarts_before_all_have_the_file() -> None:
+    model = Model()
+    model.hosts["w5"].is_full = True
+    assert model.run() == STOPPED
+    assert (model.upgrade.message, model.restarts) == ("worker w5: the disk is full", [])
+    model.hosts["w5"].is_full = False
+    model.begin()
+    assert (model.run(), on(model, OLD)) == (DONE, [])
+
+
+@pytest.mark.parametrize(("sick", "upgraded"), [("m3", ["m2"]), ("w1", ["m1", "m2", "m3"])])
+def test_the_first_unhealthy_host_stops_it_and_is_put_back(sick: str, upgraded: list[str]) -> None:
+    model = Model()
+    model.sick.add(sick)
+    assert model.run(300) == STOPPED
+    assert model.upgrade.message.endswith(f" {sick}: it was not healthy in time; 1.0 was put back")
+    assert (model.hosts[sick].history, on(model, NEW)) == ([OLD, NEW, OLD], upgraded)
+    model.roll_back()
+    assert (model.run(), on(model, NEW)) == (DONE, [])
+    assert model.hosts["w5"].history == [OLD]
+
+
+def test_a_master_is_not_kept_while_the_worker_on_its_host_is_unhealthy() -> None:
+    class SickWorker(Model):
+        def observe(self) -> Observation:
+            seen, node = super().observe(), record.Target("worker", "m2")
+            sick = replace(seen.hosts[node], healthy=self.hosts["m2"].version == OLD)
+            return replace(seen, hosts={**seen.hosts, node: sick})
+
+    model = SickWorker(workers="m2")
+    assert (model.run(), model.hosts["m2"].history) == (STOPPED, [OLD, NEW, OLD])
+
+
+@pytest.mark.parametrize(("host", "upgraded"), [("m2", "m2"), ("m1", "m1 m2 m3"), ("w3", "m1 m2 m3 w1 w2 w3")])
+def test_it_pauses_after_the_host_that_was_named(host: str, upgraded: str) -> None:
+    model = Model(pause_after=host)
+    assert (model.run(300), on(model, NEW)) == (PAUSED, upgraded.split())
+    model.begin()
+    assert (model.run(), on(model, OLD)) == (DONE, [])
+
+
+def test_a_node_that_was_away_gets_the_version_when_it_returns() -> None:
+    model = Model()
+    model.off.add("w2")
+    assert (model.run(), on(model, OLD)) == (DONE, ["w2"])
+    assert record.summary(model.upgrade).endswith("7 of 8 hosts; away: w2")
+    model.switch_on("w2")
+    assert (model.run(2), on(model, OLD)) == (DONE, [])
+
+
+@pytest.mark.parametrize("changed", [["w2"], ["m1", "m2", "m3"]])
+def test_a_node_that_returns_is_left_alone_if_it_or_the_masters_got_another_version(changed: list[str]) -> None:
+    model = Model()
+    model.off.add("w2")
+    model.run()
+    for name in changed:
+        model.hosts[name].version = "3.0"
+    model.switch_on("w2")
+    assert (model.run(100), model.hosts["w2"].history) == (DONE, [OLD])
+
+
+def test_of_three_masters_none_restarts_while_another_is_away() -> None:
+    model = Model()
+    model.hosts["m2"].placed.append(NEW)
+    model.off.add("m1")
+    for _ in range(300):
+        model.tick()
+    assert (model.upgrade.state, model.restarts) == (RUNNING, [])
+    assert "orchestr8 master remove m1" in record.summary(model.upgrade)
+    model.masters.remove("m1")
+    assert (model.run(), on(model, OLD)) == (DONE, ["m1"])
+
+
+def test_five_masters_go_on_without_one() -> None:
+    model = Model("m1 m2 m3 m4 m5", "w1")
+    model.off.add("m4")
+    assert (model.run(), [step.name for step in model.upgrade.having(AWAY)]) == (DONE, ["m4"])
+
+
+def test_a_host_that_falls_silent_on_trial_stops_it_and_puts_itself_back_when_it_boots() -> None:
+    model = Model()
+    model.run_until(lambda: model.hosts["w1"].trial)
+    model.off.add("w1")
+    assert model.run() == STOPPED
+    assert "worker w1: it has not come back healthy within 60 s" in model.upgrade.message
+    model.switch_on("w1")
+    assert on(model, NEW) == ["m1", "m2", "m3"]
+
+
+def test_a_node_that_joins_meanwhile_takes_part_unless_it_cannot() -> None:
+    model = Model(workers="w1")
+    for name in ("w2", "w3"):
+        model.workers.append(name)
+        model.hosts[name] = FakeUpgradeHost(name, OLD)
+    model.hosts["w3"].obstacle = "it is old"
+    assert (model.run(), model.upgrade.message) == (STOPPED, "worker w3: it cannot upgrade itself: it is old")
+    model.workers.remove("w3")
+    model.begin()
+    assert (model.run(), on(model, OLD)) == (DONE, ["w3"])
+
+
+def test_no_master_goes_back_once_the_feature_level_has_risen() -> None:
+    model = Model()
+    model.run()
+    model.roll_back()
+    model.level = 2
+    assert (model.run(), on(model, OLD)) == (STOPPED, [])
+    assert "kinds of object that 1.0 does not know" in model.upgrade.message
+
+
+def test_an_upgrade_out_of_a_restored_backup_does_not_go_on_by_itself() -> None:
+    model = Model()
+    model.run_until(lambda: model.hosts["m2"].trial)
+    in_backup = model.upgrade
+    model.run()
+    model.roll_back()
+    model.run()
+    model.upgrade = after_restore(in_backup)
+    assert (model.run(100), on(model, NEW)) == (STOPPED, [])
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_whatever_happens_the_rules_hold_and_a_resumed_upgrade_ends_with_one_version(seed: int) -> None:
+    """Model.tick checks the rules: few at once, only healthy hosts, never the leader or the quorum."""
+    chance = Random(seed)
+    masters = [f"m{number}" for number in range(1, chance.choice((1, 2, 3, 3, 5)) + 1)]
+    workers = [*(name for name in masters if chance.random() < 0.5), *(f"w{n}" for n in range(chance.randrange(6)))]
+    model = Model(" ".join(masters), " ".join(workers), workers_at_once=chance.randint(1, 4))
+    model.sick = {name for name in model.hosts if chance.random() < 0.1}
+    for _ in range(200):
+        name, luck = chance.choice(list(model.hosts)), chance.random()
+        if luck < 0.02:
+            model.off.add(name)
+        elif luck < 0.3 and name in model.off:
+            model.switch_on(name)
+        elif 0.3 < luck < 0.33:
+            model.elect()
+        elif 0.33 < luck < 0.4 and not model.upgrade.is_busy and not any(each.trial for each in model.hosts.values()):
+            model.roll_back() if chance.random() < 0.3 else model.begin()
+        model.tick(messages_arrive=chance.random() < 0.8)
+        assert all(model.hosts[each].version == OLD or model.hosts[each].trial for each in model.sick)
+    model.sick.clear()
+    for name in list(model.off):
+        model.switch_on(name)
+    if model.run(70) != DONE:
+        model.begin()
+    assert model.run(5) == DONE
+    assert set(model.versions().values()) == {model.upgrade.version}
+    assert not any(host.trial for host in model.hosts.values())
