@@ -153,7 +153,7 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
     """Restrict what a node may write about itself to what it may say when it registers.
 
     It may only write its own objects; labels that people use to place pods, taints and address ranges are not its own
-    to set. Raises Forbidden.
+    to set. It may cordon itself, as it does when it leaves. Raises Forbidden.
     Source: Kubernetes, "Admission Control" (NodeRestriction).
     """
     node, new = requesting_node(request.context.identity), request.new
@@ -169,8 +169,9 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
         changed = dict(old.metadata.labels.items() ^ new.metadata.labels.items())
         if reserved := sorted(key for key in changed if not may_set_label(key)):
             raise Forbidden(f"{prefix}may not give itself these labels, nor take them away: {', '.join(reserved)}")
-        if new.spec != (old.spec if request.old is not None else _allowed_first_spec(new.spec)):
-            raise Forbidden(f"{prefix}may not change its spec: taints, ranges and whether it takes pods")
+        cordoned = msgspec.structs.replace(old.spec, unschedulable=True)
+        if new.spec not in ((old.spec, cordoned) if request.old is not None else (_allowed_first_spec(new.spec),)):
+            raise Forbidden(f"{prefix}may not change its taints and ranges, nor uncordon itself")
     return ()
 
 

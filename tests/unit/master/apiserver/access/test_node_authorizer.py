@@ -127,11 +127,17 @@ async def test_labels_that_people_place_pods_by_are_not_its_to_write(api: Api, l
     await api.made("POST", NODES, node("w1", labels={"disk": "ssd", "kubernetes.io/arch": "amd64"}), who=NODE)
 
 
-@pytest.mark.parametrize("spec", [{"unschedulable": True}, {"taints": []}, {"podCIDR": "10.70.0.0/16"}])
+@pytest.mark.parametrize("spec", [{"unschedulable": True, "taints": []}, {"taints": []}, {"podCIDR": "10.70.0.0/16"}])
 async def test_neither_is_its_spec(api: Api, spec: dict[str, Any]) -> None:
     taint = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     await api.made("PATCH", f"{NODES}/w1", taint, content_type=MERGE)
     assert (await api.call("PATCH", f"{NODES}/w1", {"spec": spec}, who=NODE, content_type=MERGE)).status == 403
+
+
+async def test_it_may_cordon_itself_but_not_take_a_cordon_away(api: Api) -> None:
+    for name, cordon, status in (("w2", True, 403), ("w1", True, 200), ("w1", None, 403), ("w1", False, 403)):
+        change = {"spec": {"unschedulable": cordon}}
+        assert (await api.call("PATCH", f"{NODES}/{name}", change, who=NODE, content_type=MERGE)).status == status
 
 
 async def test_lists_of_its_own_pods_only(api: Api) -> None:
