@@ -29,13 +29,17 @@ Pod = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class DrainRules:
-    """Hold what the user allows a drain to do. ``data_option`` is the one that sets ``delete_emptydir_data``."""
+    """Hold what the user allows a drain to do. ``data_option`` is the one that sets ``delete_emptydir_data``.
+
+    ``by_node``: the node drains itself, and may read no DaemonSet, and no pod that is not on it any more.
+    """
 
     force: bool = False
     ignore_daemonsets: bool = False
     delete_emptydir_data: bool = False
     forget_after_seconds: int = 0
     data_option: str = "--delete-emptydir-data"
+    by_node: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +95,7 @@ def pods_to_remove(cluster: Cluster, node: str, labels: str | None, rules: Drain
     problems: dict[str, list[str]] = {}
     pods = cluster.list(cluster.find("pods"), None, fieldSelector=f"spec.nodeName={node}", labelSelector=labels)
     for pod in pods:
-        verdict = decide(pod, rules, now, lambda pod=pod: _has_daemon_set(cluster, pod))  # type: ignore[misc]
+        verdict = decide(pod, rules, now, lambda pod=pod: rules.by_node or _has_daemon_set(cluster, pod))  # type: ignore[misc]
         if verdict.is_removed:
             leaving.append(pod)
         if verdict.warning:
@@ -162,6 +166,10 @@ class PodRemoval:
                 progress.update(f"{gone}; {descriptions[0]}" + (" ..." if remaining[1:] else ""))
                 time.sleep(_POLL_SECONDS)
 
+    @property
+    def _gone_errors(self) -> tuple[type[Exception], ...]:
+        return (NotFound, Forbidden) if self.rules.by_node else (NotFound,)
+
     def _ask(self, resource: Resource, leaving: _Leaving, progress: output.ProgressLine) -> None:
         metadata = leaving.pod["metadata"]
         namespace, name = metadata["namespace"], metadata["name"]
@@ -177,7 +185,7 @@ class PodRemoval:
                 self.cluster.api.request("POST", resource.path(namespace, name, "eviction"), body)
             else:
                 self.cluster.api.request("DELETE", resource.path(namespace, name), options)
-        except NotFound:
+        except self._gone_errors:
             pass
         except TooManyRequests as error:
             leaving.again_at = time.monotonic() + _ASK_AGAIN_SECONDS
@@ -193,7 +201,7 @@ class PodRemoval:
         metadata = leaving.pod["metadata"]
         try:
             current = self.cluster.api.get(resource.path(metadata["namespace"], metadata["name"]))
-        except NotFound:
+        except self._gone_errors:
             current = None
         if current is not None and current["metadata"].get("uid") == metadata.get("uid"):
             leaving.pod = current

@@ -1,4 +1,4 @@
-"""A booted Debian of this machine's own release, on which the program is there but nothing of it set up or running."""
+"""A booted Debian of this machine's own release, which has the file in root's home and nothing of it installed."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.install import from_source
+from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 
 ADDRESS = "10.9.0.1"  # of the machine, as its other hosts would know it
+FILE = "/root/orchestr8"
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -19,17 +20,18 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         any("root_of" in getattr(item, "fixturenames", ()) for item in session.items)
         and not session.config.option.collectonly
     ):
-        from_source.begin()
+        debian.begin()
 
 
 @pytest.fixture(scope="session")
 def root_of() -> Callable[[str], Path]:
-    """Return a function that gives the installed root of a Debian release."""
-    return from_source.installed
+    """Return a function that gives the root of a Debian release."""
+    return debian.root
 
 
 @pytest.fixture(scope="module")
 def machine(root_of: Callable[[str], Path]) -> Iterator[Machine]:
     """Fresh for each module."""
-    with machines(root_of(from_source.own_release()), {"h1": ADDRESS}) as booted:
+    with machines(root_of(debian.own_release()), {"h1": ADDRESS}) as booted:
+        booted["h1"].put(dist.built(), FILE)
         yield booted["h1"]

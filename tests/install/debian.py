@@ -10,6 +10,7 @@ import fcntl
 import hashlib
 import shutil
 import subprocess
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
@@ -67,25 +68,28 @@ def own_release() -> str:
 
 
 def _made(release: str) -> Path:
-    """Return the root, which the first of several runs makes while the others wait."""
-    sources = _sources(release)
-    recipe = hashlib.sha256("\n".join([*_PACKAGES, *_MASKED, _FINISH, *sources]).encode()).hexdigest()[:12]
+    listed = sources(release)
+    return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda folder: _make(release, folder, listed))
+
+
+def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
+    """Return the root of this recipe, which the first of several runs makes while the others wait."""
     _ROOTS.mkdir(parents=True, exist_ok=True)
-    done = _ROOTS.resolve() / f"{release}-{recipe}"
-    with (_ROOTS / f"{release}.lock").open("w") as lock:
+    done = _ROOTS.resolve() / f"{name}-{hashlib.sha256(chr(10).join(recipe).encode()).hexdigest()[:12]}"
+    with (_ROOTS / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not done.exists():
-            for outdated in _ROOTS.glob(f"{release}-*"):
+            for outdated in _ROOTS.glob(f"{name}-*"):
                 shutil.rmtree(outdated)
-            unfinished = done.with_name(f"{release}-unfinished")
-            _make(release, unfinished, sources)
+            unfinished = done.with_name(f"{name}-unfinished")
+            make(unfinished)
             unfinished.rename(done)
     return done
 
 
-def _make(release: str, folder: Path, sources: list[str]) -> None:
+def _make(release: str, folder: Path, listed: list[str]) -> None:
     options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", f"--include={','.join(_PACKAGES)}"]
-    command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, str(folder), *sources]
+    command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, str(folder), *listed]
     done = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAKE_SECONDS, check=False
     )
@@ -96,7 +100,7 @@ def _make(release: str, folder: Path, sources: list[str]) -> None:
     (folder / "etc/resolv.conf").write_text("")
 
 
-def _sources(release: str) -> list[str]:
+def sources(release: str) -> list[str]:
     """Return where this machine gets Debian's packages from, for another release."""
     form = "deb $(REPO_URI) $(CODENAME) $(COMPONENT)"
     words = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]

@@ -8,6 +8,8 @@ as a machine does: with its disk, and without its processes, mounts, links and b
 
 from __future__ import annotations
 
+import ipaddress
+import shutil
 import subprocess
 import threading
 import time
@@ -137,8 +139,12 @@ class Machine:
             host.boot()
         if not disk.exists():
             self._make_disk()
-        layers = f"lowerdir={self._roots[self.name]},upperdir={disk}/upper,workdir={disk}/work"
-        script = f"ip address flush dev eth0 scope global; ip address add {self.address}/24 dev eth0\n"
+        # A system's sync would otherwise write out this machine's whole disk; its power cuts lose nothing either way.
+        shutil.rmtree(disk / "work/work", ignore_errors=True)  # the mark of the last volatile mount
+        layers = f"volatile,lowerdir={self._roots[self.name]},upperdir={disk}/upper,workdir={disk}/work"
+        # With a new hardware address at each boot, its neighbours would not find it for half a minute.
+        script = f"ip link set eth0 address 02:00:{ipaddress.ip_address(self.address).packed.hex(':')}\n"
+        script += f"ip address flush dev eth0 scope global; ip address add {self.address}/24 dev eth0\n"
         host.run(["sh", "-ec", f"{script}mkdir {_MOUNTED}; mount -t overlay -o {layers} overlay {_MOUNTED}"])
         init = _BOOT_ID + ("exec /sbin/init" if cgroups.is_unified() else _INIT_V1)
         place = ["--net=host", "--no-hosts", f"--hostname={self.name}", "--cgroupns=private"]

@@ -1,4 +1,4 @@
-"""The lines that README.md and docs/install.md tell their readers to type, as they stand there."""
+"""The lines that README.md and the pages in docs/ tell their readers to type, as they stand there."""
 
 from __future__ import annotations
 
@@ -7,16 +7,28 @@ import textwrap
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+_COUNTED = "docs/commands-counted.md"
 
 
 def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
     """The lines of each block of commands below the heading of the page, in order."""
     text = (ROOT / page).read_text()
-    (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)^## ", text, re.MULTILINE | re.DOTALL)
+    (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?:^## |\Z)", text, re.MULTILINE | re.DOTALL)
     code_blocks = re.findall(r"^ *```\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
     return [textwrap.dedent(block).splitlines() for block in code_blocks]
 
 
-def install() -> list[str]:
-    """Return the commands that every host needs; the last line of their block runs the program already."""
-    return blocks("One host")[0][:-1]
+def counted(task: str) -> list[tuple[str, str]]:
+    """Return host and line of each command of a task, after checking that the table has counted just these."""
+    (block,) = blocks(task.capitalize(), _COUNTED)
+    (figures,) = re.findall(rf"^\| {task} \| (\S+) \|", (ROOT / _COUNTED).read_text(), re.MULTILINE)
+    assert figures == f"{len(block)}/0"
+    assert not any(re.search(r"[;&|>`]|\$\(", line) for line in block), "each line is one command and writes no file"
+    return [(host, line) for host, _, line in (each.partition("# ") for each in block)]
+
+
+def pasted(line: str, printed: str) -> str:
+    """Return the line of a page as it was really printed, with its token."""
+    pattern = re.escape(line).replace(re.escape("o8...."), r"o8\.\S+")
+    (matched,) = re.findall(f"^ *({pattern})$", printed, re.MULTILINE)
+    return str(matched)

@@ -1,133 +1,192 @@
-"""README.md and docs/install.md as a newcomer follows them: on fresh hosts that have nothing but what the README names,
-their lines typed one by one.
+"""README.md and docs/install.md as a newcomer follows them on Debian 13: bare hosts, the file, and lines typed there.
 
-The program is the wheel that pip builds, with the newest libraries that pyproject.toml allows.
+The tests run in order on the same hosts, which become a cluster and leave it again.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.install import from_source, readme
+from tests.install import debian, dist, readme
+from tests.install.conftest import FILE
+from tests.install.looks import CONFIG_MAP, members, ready_pods, status, traces
 from tests.install.machine import Machine, machines
 
-MASTERS, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
-MANY = ("Three masters and workers", "docs/install.md")
+Hosts = dict[str, Machine]
+
+MASTERS = ("m1", "m2", "m3")
 POD = """\
 apiVersion: v1
 kind: Pod
-metadata: {{name: on-{node}}}
+metadata: {name: bare}
 spec:
-  nodeName: {node}
+  nodeName: %s
   containers:
     - name: web
       image: localhost/orchestr8-example:1
       imagePullPolicy: Never
-      volumeMounts: [{{name: data, mountPath: /data}}]
+      volumeMounts: [{name: data, mountPath: /data}]
   volumes:
-    - {{name: data, hostPath: {{path: /srv/data}}}}
+    - {name: data, hostPath: {path: /srv/data}}
 """
 
 
-@pytest.mark.parametrize("release", from_source.RELEASES)
-def test_the_lines_of_the_readme_work_as_typed(release: str, root_of: Callable[[str], Path]) -> None:
-    addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*MASTERS, *WORKERS, "alone"), start=1)}
-    with machines(root_of(release), addresses) as hosts:
-        one_host(hosts["alone"])
-        hosts["alone"].power_off()
-        before = traces(hosts["w2"])
-        three_masters_and_two_workers(hosts)
-        a_worker_goes_for_good_and_its_name_is_free(hosts, before)
+@pytest.fixture(scope="module")
+def hosts(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
+    addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*MASTERS, "w1", "w2"), start=1)}
+    with machines(root_of("trixie"), addresses) as booted:
+        for host in booted.values():
+            host.put(dist.built(), FILE)
+        yield booted
 
 
-def one_host(host: Machine) -> None:
-    """Go to an application that answers, and back. Its pods outlive `^C`, and nothing is left when they are to go."""
-    before = traces(host)
+@pytest.fixture(scope="module")
+def bare(hosts: Hosts) -> dict[str, set[str]]:
+    """The traces of each host before anything was typed on it."""
+    return {name: traces(hosts[name]) for name in ("m2", "w2")}
+
+
+@pytest.fixture(scope="module")
+def cluster(hosts: Hosts, bare: dict[str, set[str]]) -> Hosts:
+    (first, line), *others = readme.counted("cluster")
+    printed = hosts[first].type(line)
+    for name, line in others:
+        assert f" {name} is ready" in hosts[name].type(readme.pasted(line, printed))
+    return hosts
+
+
+def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
+    hosts: Hosts, bare: dict[str, set[str]]
+) -> None:
+    host = hosts["w2"]
+    assert host.type("command -v python3 || true") == ""
+    host.run("dpkg", "--purge", debian.SPARE_PACKAGE)
+    (_, up), (_, run) = readme.counted("first container")
     first, then = readme.blocks("One host")
-    with host.begin(first[-1]) as running:
+    assert first == [up]
+    with host.begin(up) as running:
         assert running.stdout is not None
         said = ""
         while "is ready" not in said:
             line = running.stdout.readline()
-            assert line, f"`{first[-1]}` ended:\n{said}"
+            assert line, f"`{up}` ended:\n{said}"
             said += line
-        answers = [host.type(line) for line in then]
-        host.type("kill -INT $(cat /run/orchestr8/worker/pid)")
-        running.communicate(timeout=60)
+        try:
+            host.type(run)
+            host.wait_for("the container runs", lambda: ready_pods(host) == ["w2"])
+            answers = [host.type(line) for line in then]
+        finally:
+            host.type("kill -INT $(cat /run/orchestr8/worker/pid)")
+            running.communicate(timeout=120)
+    assert f"installing Debian packages: {debian.SPARE_PACKAGE}\n" in said
+    assert host.type(f"command -v {debian.SPARE_PACKAGE}")
     assert "rolled out: 3 of 3 available" in answers[1]
-    assert answers[2].count(" Running ") == 3
+    assert answers[2].count(" Running ") == 4
     assert answers[3].startswith("Hello from pod web-")
-    assert len(host.type("podman pod ls -q").split()) == 3
-    host.type("orchestr8 uninstall --purge --pods --yes")
-    assert traces(host) == before
+    assert len(host.type("podman pod ls -q").split()) == 4, "pods outlive ^C"
+    host.type("orchestr8 uninstall --all --yes")
+    assert traces(host) == bare["w2"]
 
 
-def three_masters_and_two_workers(hosts: dict[str, Machine]) -> None:
-    every, first, master, _, _ = readme.blocks(*MANY)
+def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) -> None:
+    assert members(cluster["m3"]) == ("m1 m2 m3", "w1 w2")
+    (on_the_page,) = readme.blocks("Three masters and workers", "docs/install.md")
+    assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
     for name in MASTERS:
-        for line in every:
-            hosts[name].type(line)
-    printed = "\n".join(hosts["m1"].type(line) for line in first)
-    for name in MASTERS[1:]:
-        hosts[name].type(pasted(master[0].replace("m2", name), printed))
-        for line in master[1:]:
-            hosts[name].type(line)
-    for name in WORKERS:
-        add_worker(hosts["m1"], hosts[name])
-    hosts["m1"].wait_for("three masters and two nodes are there", lambda: members(hosts) == (MASTERS, WORKERS))
+        assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""
+    cluster["m1"].type("orchestr8 example | orchestr8 apply -f - --wait")
+    cluster["m1"].run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "before")
 
 
-def add_worker(master: Machine, host: Machine) -> None:
-    every, _, _, token, worker = readme.blocks(*MANY)
-    for line in every:
-        host.type(line)
-    host.type(pasted(worker[0], master.type(*token)))
-    for line in worker[1:]:
-        host.type(line)
+def test_a_leader_that_is_stopped_hands_over_first(cluster: Hosts) -> None:
+    before = status(cluster["m1"])
+    leader = cluster[before["leader"]]
+    leader.run("systemctl", "stop", "orchestr8-master")
+    terms = [int(term) for term in re.findall(r'"term": (\d+)', leader.journal(["orchestr8-master"]))]
+    assert terms[-1] > before["term"], "it ended without having heard of the next term"
+    assert status(leader)["leader"] not in (leader.name, None)
+    other = cluster[next(name for name in MASTERS if name != leader.name)]
+    refused = other.run("orchestr8", "leave", check=False)
+    assert (refused.returncode, f"first bring back {leader.name}" in refused.stderr) == (4, True), refused.stderr
+    leader.run("systemctl", "start", "orchestr8-master")
+    leader.wait_for("all are there again", lambda: members(leader) == ("m1 m2 m3", "w1 w2"))
 
 
-def a_worker_goes_for_good_and_its_name_is_free(hosts: dict[str, Machine], before: set[str]) -> None:
-    """Remove a worker with a pod that mounts a folder of the host. Another worker leaves its pod to Podman."""
-    master, worker = hosts["m1"], hosts["w2"]
-    for name in WORKERS:
-        hosts[name].write("/srv/data/kept", "by its owner")
-        master.run("orchestr8", "apply", "-f", "-", input=POD.format(node=name))
-    master.wait_for("both pods run", lambda: master.type("orchestr8 get pods").count(" Running ") == len(WORKERS))
-    assert traces(worker) > before
-    assert "node w2 has left the cluster" in worker.type("orchestr8 uninstall --purge --pods --yes")
-    assert traces(worker) == before
-    left = hosts["w1"].type("orchestr8 uninstall --purge --yes 2>&1")
-    assert "left to Podman: one pod" in left and "default/on-w1" in left and "orchestr8 delete node w1" in left
-    assert [hosts[name].type("cat /srv/data/kept") for name in WORKERS] == ["by its owner"] * len(WORKERS)
-    add_worker(master, worker)
-    master.wait_for("w2 is a node again", lambda: "w2" in members(hosts)[1])
+def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
+    ((name, line),) = readme.counted("drain and reboot")
+    boot_id = cluster["w1"].type("cat /proc/sys/kernel/random/boot_id")
+    cluster[name].type(line)
+    assert cluster["w1"].type("cat /proc/sys/kernel/random/boot_id") != boot_id
+    assert [each["schedulable"] and each["ready"] for each in status(cluster[name])["nodes"]] == [True, True]
 
 
-def members(hosts: dict[str, Machine]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The masters that are connected and the nodes that are ready, as m1 sees them."""
-    status = json.loads(hosts["m1"].type("orchestr8 status -o json"))
-    masters = (each["name"] for each in status["masters"] if each["connected"])
-    return tuple(masters), tuple(sorted(each["name"] for each in status["nodes"] if each["ready"]))
+def test_a_worker_leaves_with_its_own_rights_and_can_join_anew(cluster: Hosts) -> None:
+    master, worker = cluster["m1"], cluster["w2"]
+    worker.write("/srv/data/kept", "by its owner")
+    master.run("orchestr8", "apply", "-f", "-", input=POD % "w2")
+    master.wait_for("all pods are on w2", lambda: ready_pods(master) == ["w2"] * 4)
+    refused = worker.run("orchestr8", "leave", check=False)
+    assert refused.returncode == 1
+    assert "(use --force to override): default/bare" in refused.stderr
+    assert all(each["schedulable"] for each in status(master)["nodes"])
+    assert worker.type("orchestr8 leave --force").count(" evicted") == 4
+    assert members(master) == ("m1 m2 m3", "w1")
+    master.wait_for("its pods run elsewhere", lambda: ready_pods(master) == ["w1"] * 3)
+    assert worker.type("podman pod ls -q; nft list tables; cat /srv/data/kept") == "by its owner"
+    assert worker.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
+    assert worker.type("orchestr8 leave") == "this host belongs to no cluster"
+    assert "node w2 is ready" in worker.type(master.type("orchestr8 token create"))
 
 
-def traces(host: Machine) -> set[str]:
-    """List what is in the places where orchestr8 may leave something on a host."""
-    looks = (
-        *("nft list tables", "ip -o link show type veth", "ip -o link show type vxlan", "ip -o address show dev lo"),
-        *("ip rule", "ip route show table all", "podman pod ls -q", "podman images -q", "getent passwd orchestr8"),
-        "ls -A /root/.kube 2>&1",
-        "find /etc /root /run /var/lib -name '*orchestr8*' -not -path '*/containers/storage/*'",
-    )
-    return set(host.type("; ".join([*looks, "true"])).splitlines())
+def test_a_master_that_lost_its_disk_is_back_with_one_command(cluster: Hosts) -> None:
+    cluster["m3"].lose_disk()
+    ((name, line),) = readme.counted("a master that lost its disk")
+    cluster[name].type(line)
+    assert members(cluster[name]) == ("m1 m2 m3", "w1 w2")
+    assert "answered by m3" in cluster["m3"].type("orchestr8 get configmap before --stale 2>&1")
 
 
-def pasted(line: str, printed: str) -> str:
-    """The line of the README as it was really printed, with its token."""
-    pattern = re.escape(line).replace(re.escape("o8...."), r"o8\.\S+")
-    (matched,) = re.findall(f"^ *({pattern})$", printed, re.MULTILINE)
-    return str(matched)
+def test_the_units_make_backups_and_a_restore_goes_through_them(cluster: Hosts) -> None:
+    master = cluster["m1"]
+
+    def having() -> set[str]:
+        backups = json.loads(master.type("orchestr8 backup list -o json"))
+        return {each["master"] for each in backups["masters"] if each.get("entries")}
+
+    master.wait_for("each master has a backup", lambda: having() == set(MASTERS))
+    master.type("orchestr8 backup create")
+    master.run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "too-late")
+    assert "restored to" in master.type("orchestr8 backup restore latest --yes")
+    names = master.type("orchestr8 get configmaps -o name")
+    assert "before" in names and "too-late" not in names
+    for name in MASTERS:
+        paths = cluster[name].type("cd /var/lib/orchestr8/master; find backups pki/recovery.key")
+        assert ".o8b" in paths and "recovery.key" in paths
+        assert cluster[name].type("find /var/lib/orchestr8/master/backups -perm /077") == ""
+
+
+def test_one_command_uninstalls_a_host_that_leads_and_runs_a_pod(cluster: Hosts, bare: dict[str, set[str]]) -> None:
+    ((name, line),) = readme.counted("uninstall a host")
+    master, host = cluster["m1"], cluster[name]
+    master.wait_for("all are there", lambda: members(master) == ("m1 m2 m3", "w1 w2"))
+    host.type(master.type("orchestr8 token create"))
+    host.write("/srv/data/kept", "by its owner")
+    master.run("orchestr8", "apply", "-f", "-", input=POD % name)
+    master.wait_for("its pod runs", lambda: name in ready_pods(master))
+    master.type(f"orchestr8 master transfer-leadership --to {name}")
+    host.type(line)
+    assert members(master) == ("m1 m3", "w1 w2")
+    assert traces(host) == bare[name]
+    assert host.type("cat /srv/data/kept") == "by its owner"
+
+
+def test_a_purge_that_leaves_pods_to_podman_leaves_their_node_in_the_cluster(cluster: Hosts) -> None:
+    assert "node w2 has left the cluster" in cluster["w2"].type("orchestr8 uninstall --purge --pods --yes")
+    left = cluster["w1"].type("orchestr8 uninstall --purge --yes 2>&1")
+    assert "left to Podman: 3 pods" in left and "default/web-" in left and "orchestr8 delete node w1" in left
+    assert [each["name"] for each in status(cluster["m1"])["nodes"]] == ["w1"]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.install.conftest import ADDRESS
+from tests.install.conftest import ADDRESS, FILE
 from tests.install.machine import Machine
 
 UNITS = Path(__file__).resolve().parents[2] / "systemd"
@@ -27,23 +27,23 @@ CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"kept"},"
 
 @pytest.fixture(scope="module")
 def installed(machine: Machine) -> Machine:
-    machine.run("orchestr8", "install")
+    machine.run(FILE, "install")
     return machine
 
 
 @pytest.fixture(scope="module")
 def master(installed: Machine) -> Machine:
+    """Set up as scripts for the first release do it, whose commands after `init` and `join` have nothing left to do."""
     installed.run("orchestr8", "master", "init", "--name", "m1", "--address", ADDRESS)
-    installed.run("systemctl", "start", "orchestr8-master")
+    installed.run("systemctl", "enable", "--now", "orchestr8-master")
     return installed
 
 
 @pytest.fixture(scope="module")
 def worker(master: Machine) -> Machine:
-    master.run("systemctl", "start", "podman.socket")
     token = master.text("orchestr8", "token", "create", "--quiet")
     master.run("orchestr8", "join", f"{ADDRESS}:7443", token, "--name", "w1")
-    master.run("systemctl", "start", "orchestr8-worker")
+    master.run("systemctl", "enable", "--now", "podman.socket", "orchestr8-worker")
     return master
 
 
@@ -64,12 +64,14 @@ def test_what_the_worker_mounts_is_seen_by_podman() -> None:
     assert {line.partition("=")[0] for line in lines} & set(OWN_MOUNTS) == set()
 
 
-def test_a_program_that_masters_could_not_read_is_not_installed(machine: Machine) -> None:
-    machine.run("sh", "-c", "mkdir -p /root/bin && cp /usr/local/bin/orchestr8 /root/bin/")
-    refused = machine.run("/root/bin/orchestr8", "install", check=False)
-    assert refused.returncode == 1
-    assert "/root/bin/orchestr8 lies in /root" in refused.stderr
-    assert machine.shown("orchestr8-master", "LoadState")["LoadState"] == "not-found"
+def test_a_host_that_cannot_get_what_its_role_needs_is_refused_and_stays_as_it_is(machine: Machine) -> None:
+    machine.type("cp /var/lib/dpkg/status .; sed -i '/^Package: nftables$/,/^$/d' /var/lib/dpkg/status")
+    machine.type("mv /usr/sbin/nft .")
+    refused = machine.run(FILE, "install", "--role=worker", check=False)
+    machine.type("mv nft /usr/sbin/; mv status /var/lib/dpkg/")
+    assert refused.returncode == 11
+    assert "the packages were not installed" in refused.stderr and "apt install nftables" in refused.stderr
+    assert machine.type("command -v orchestr8; ls /etc/systemd/system | grep orchestr8 || true") == ""
 
 
 def test_install_places_both_units_disabled_and_systemd_finds_no_fault(installed: Machine) -> None:
@@ -81,6 +83,9 @@ def test_install_places_both_units_disabled_and_systemd_finds_no_fault(installed
     checked = installed.run("systemd-analyze", "verify", "orchestr8-master.service", "orchestr8-worker.service")
     assert checked.stderr == ""
     assert installed.text("id", "-un", "orchestr8") == "orchestr8"
+    installed.type("cd /usr/local/share; ls man/man1/orchestr8.1 bash-completion/completions/orchestr8")
+    again = installed.text("orchestr8", "install")
+    assert "installed" not in again and ".service" not in again
 
 
 def test_containers_end_after_the_worker_when_the_host_shuts_down(installed: Machine) -> None:
@@ -221,7 +226,7 @@ def test_uninstall_removes_the_units_and_says_what_it_leaves(worker: Machine) ->
 
 
 def test_after_a_new_install_everything_is_still_there(worker: Machine) -> None:
-    worker.run("orchestr8", "install")
+    worker.run("orchestr8", "install", "--role=master")
     worker.run("systemctl", "enable", "--now", "orchestr8-master")
     assert '"a":"b"' in worker.text("orchestr8", "get", "configmap", "kept", "-o", "json").replace(" ", "")
 
@@ -232,6 +237,16 @@ def test_purge_leaves_nothing_of_ours(worker: Machine) -> None:
         worker.run("test", "!", "-e", folder)
     assert worker.run("id", "orchestr8", check=False).returncode == 1
     assert worker.text("find", "/etc/systemd/system", "-name", "orchestr8-*.service") == ""
+
+
+def test_a_founding_master_runs_without_a_quorum_and_lets_its_members_join(machine: Machine) -> None:
+    said = machine.text("orchestr8", "master", "init", "--name=m1", "--member=m2=10.9.0.2:7443")
+    assert "the cluster has a quorum when these run too: m2" in said
+    line = machine.text("orchestr8", "token", "for-member", "m2")  # written by root, and read by the master's user
+    assert line.startswith(f"orchestr8 join {ADDRESS}:7443 ")
+    joined = machine.type(f"{line} --data-dir /var/lib/m2 --config-dir /etc/m2")
+    assert "start it:" in joined, "with folders of its own nothing is started"
+    machine.run("systemctl", "stop", "orchestr8-master")
 
 
 def test_a_unit_hears_whether_it_is_stopped_alone_or_with_its_host(machine: Machine) -> None:

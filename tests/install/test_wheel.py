@@ -1,4 +1,4 @@
-"""The wheel that `pip install .` makes: the command, and the units that `orchestr8 install` places."""
+"""The wheel that `pip install .` makes: the command, its units, and a cluster with the newest libraries."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ import zipfile
 from pathlib import Path
 
 import pytest
+
+from tests.cluster.lab import Lab
 
 ROOT = Path(__file__).resolve().parents[2]
 UNITS = ("orchestr8-master.service", "orchestr8-worker.service")
@@ -56,3 +58,26 @@ def test_what_is_installed_from_the_wheel_finds_its_units(wheel: Path, tmp_path:
             ROOT / "systemd" / unit
         ).read_text()
         assert "Type=notify" in placed
+
+
+def test_with_the_newest_libraries_it_runs_the_example_and_places_no_units(wheel: Path) -> None:
+    """The host has no running systemd. Its environment lies where masters could not read it."""
+    with Lab(hosts=["h1"]) as lab:
+        host, environment = lab["h1"], lab.folder / "closed" / "venv"
+        environment.parent.mkdir(mode=0o700)
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(environment)], check=True)
+        pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", f"--python={environment}/bin/python"]
+        subprocess.run([*pip, "install", "--quiet", "--no-compile", str(wheel)], check=True, timeout=900)
+        program = str(environment / "bin" / "orchestr8")
+        refused = host.run([program, "install"], check=False, timeout_seconds=300)
+        assert refused.returncode == 1
+        assert f"{program} lies in {environment.parent}" in refused.stderr
+        running = host.popen([program, "up"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        assert running.stdout is not None
+        with running.stdout as said:
+            assert any("is ready" in line for line in said)
+            example = host.run([program, "example"]).stdout
+            applied = host.run([program, "apply", "-f", "-", "--wait"], input=example, timeout_seconds=600)
+            assert "rolled out: 3 of 3 available" in applied.stdout
+            assert "orchestr8" not in host.run(["ls", "/etc/systemd/system"]).stdout
+            host.power_off()

@@ -70,9 +70,11 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
     needs_root("up")
     with reporting_errors(of_api=False):
         from orchestr8 import config
+        from orchestr8.cli.host.installation import prepare_for_up
         from orchestr8.up import run_up
 
         host = name or host_name()
+        prepare_for_up(host, data_dir)
         base = data_dir or config.STATE_DIR
         load = functools.partial(
             config.load_master,
@@ -117,9 +119,7 @@ def _print_first_steps(added: MergedKubeconfig) -> None:
     invoke_without_command=True,
     epilog="""\b
 Examples:
-  orchestr8 master init --address 10.0.0.1                 the first (or only) master: makes the cluster's CA
-  orchestr8 master init --name m1 --address 10.0.0.1 \\
-      --member m2=10.0.0.2:7443 --member m3=10.0.0.3:7443   and prints the lines with which m2 and m3 join
+  orchestr8 master init                                    the first master; prints the lines with which others join
   orchestr8 master init --restore FILE --address 10.0.0.1  the cluster of a backup, where none is left
   orchestr8 master                                         run it (systemd does that)
   orchestr8 master list                                    who leads, who votes, how far each of them is

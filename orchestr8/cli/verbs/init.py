@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import ipaddress
 import json
 import random
 import tempfile
@@ -14,23 +15,41 @@ import click
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import Failure, must_be_writable
 from orchestr8.cli.files import read_text
-from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints, kubeconfig_option, kubeconfig_path
-from orchestr8.client.access import default_kubeconfig
+from orchestr8.cli.local_master import kubeconfig_option, kubeconfig_path
+from orchestr8.cli.verbs.join import add_worker_to_master, start_option, wants_start, write_own_kubeconfig
 from orchestr8.names import host_name, host_port
+from orchestr8.release.tree import running_tree
 
 if TYPE_CHECKING:
     from orchestr8.backup.new_cluster import NewCluster
     from orchestr8.backup.recovery_keys import RecoveryKey
     from orchestr8.config import MasterSettings
 
+_FURTHER_MASTERS = 2
+_FIRST_WORKERS = 10
+_GIVE_ADDRESS = "give --address: the IP address under which the others reach this host"
 _DROP_IN = "20-init.toml"
 _RESTORE_DROP_IN = "20-restore.toml"
 _WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # read after what `orchestr8 join` wrote there
 
 
-@click.command()
+@click.command(
+    epilog="""\b
+Examples (as root):
+  ./orchestr8 master init              installs, starts, and prints the lines with which further hosts join
+  ./orchestr8 master init --worker     and runs pods on this host too
+  ./orchestr8 master init --address 10.0.0.1 --no-start    to change settings before the first start
+"""
+)
 @click.option("--name", metavar="NAME", help="Name of this master; default: the host name.")
-@click.option("--address", metavar="IP", help="IP address at which other hosts reach this one.")
+@click.option(
+    "--address",
+    metavar="IP",
+    help="IP address at which other hosts reach this one; default: that of its default route.",
+)
+@click.option("--worker", "also_worker", is_flag=True, help="Run pods on this host too.")
+@start_option
+@click.option("--no-tokens", is_flag=True, help="Make no tokens for further hosts.")
 @click.option(
     "--member", "members", multiple=True, metavar="NAME=HOST:PORT", help="Name and address of each other master."
 )
@@ -58,6 +77,9 @@ _WORKERS_MASTERS = "/etc/orchestr8/worker.d/20-masters.toml"  # read after what 
 def init(
     name: str | None,
     address: str | None,
+    also_worker: bool,
+    start: bool | None,
+    no_tokens: bool,
     members: tuple[str, ...],
     data_dir: Path | None,
     config: Path | None,
@@ -75,6 +97,7 @@ def init(
     with reporting_errors(of_api=False):
         from orchestr8 import config as configuration
         from orchestr8.backup import recovery_keys
+        from orchestr8.cli.host import installation
         from orchestr8.cli.verbs.token import member_line
         from orchestr8.pki import ca, files
 
@@ -86,28 +109,35 @@ def init(
         if restore is not None:
             if members:
                 raise click.UsageError("--member comes from the backup: leave it out with --restore")
-
+            if start or also_worker:
+                raise click.UsageError("--restore starts nothing: leave out --start and --worker")
             host, key_text = name or host_name(), recovery_key_file or recovery_key
             done = restore_cluster(restore, host, address, folder, file, key_text=key_text, force=force)
-            _write_kubeconfig(configuration.load_master(file), kubeconfig)
+            write_own_kubeconfig(configuration.load_master(file), kubeconfig_path(kubeconfig))
             print_restored(done, host, file)
             return
-        if address is None:
-            raise click.UsageError("give --address: the IP address under which the others reach this host")
+        if members and also_worker:
+            raise click.UsageError("--worker needs a quorum: leave out --member, the other masters can join without it")
+        starts = wants_start(start, both_roles=also_worker, has_own_places=bool(data_dir or config))
+        if address is None and not starts:
+            raise click.UsageError(_GIVE_ADDRESS)
         if files.load_authority(folder / "pki") is not None:
             raise Failure(
                 f"{folder}/pki has a CA already: this master was set up before", "run it: orchestr8 master", 4
             )
         host = name or host_name()
         others = _members(members)
+        if starts:
+            installation.prepare_for(["master", "worker"] if also_worker else ["master"], "master init", host, data_dir)
+        own = address or _own_address()
         settings = _write_settings(
-            file, _master_toml(host, address, {host: host_port(address, existing.rpc_port), **others}, data_dir)
+            file, _master_toml(host, own, {host: host_port(own, existing.rpc_port), **others}, data_dir)
         )
         files.save_authority(folder / "pki", ca.create(dt.datetime.now(dt.UTC)))
         new_key = recovery_keys.new(random.SystemRandom())
         recovery_keys.save(folder / "pki", [new_key])
         click.echo(f"the cluster's CA made in {folder}/pki")
-        _write_kubeconfig(settings, kubeconfig)
+        write_own_kubeconfig(settings, kubeconfig_path(kubeconfig))
         click.echo(
             "\nRecovery key, shown once; keep it where the cluster is not, for backups when all masters are lost:"
         )
@@ -116,10 +146,47 @@ def init(
             click.echo(
                 f"\nOn {member} (good for one hour, once, while this master runs):\n  {member_line(member, None, file)}"
             )
+        if starts:
+            _start(settings, address, also_worker=also_worker, with_tokens=not (no_tokens or others))
+            return
         click.echo(
             "\nRun it:         orchestr8 install && systemctl enable --now orchestr8-master    (or: orchestr8 master)"
         )
         click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+
+
+def _own_address() -> str:
+    import trio
+
+    from orchestr8.worker.network import host_address
+
+    address = trio.run(host_address.initial_node_ip, "", host_address.TEST_NET_IP)
+    if ipaddress.ip_address(address).is_loopback:
+        raise click.UsageError(_GIVE_ADDRESS)
+    return address
+
+
+def _start(settings: MasterSettings, chosen_address: str | None, *, also_worker: bool, with_tokens: bool) -> None:
+    """Start the roles, and print the lines with which further hosts join."""
+    from orchestr8.cli.host import access, roles
+    from orchestr8.cli.verbs.token import create_token
+
+    click.echo()
+    roles.start_master(settings)
+    if also_worker:
+        add_worker_to_master(settings.master.name, chosen_address)
+        click.echo("\nA first application:\n  orchestr8 example | orchestr8 apply -f - --wait")
+    if not with_tokens:
+        return
+    join = f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}"
+    start, as_master = "" if running_tree() else " --start", "--master --worker" if also_worker else "--master"
+    with access.as_administrator(settings) as cluster:
+        for_masters, _ = create_token(cluster, "master", uses=_FURTHER_MASTERS, ttl="1h")
+        for_workers, _ = create_token(cluster, "worker", uses=_FIRST_WORKERS, ttl="1h")
+    click.echo(f"\nOn each further master, one after the other ({_FURTHER_MASTERS} of them, within an hour):")
+    click.echo(f"  {join} {for_masters.text()} {as_master}{start}")
+    click.echo(f"On each worker (up to {_FIRST_WORKERS}, within an hour):\n  {join} {for_workers.text()}{start}")
+    click.echo("Later:  orchestr8 token create [--role master]    To withdraw these:  orchestr8 token delete TOKEN")
 
 
 def _members(pairs: tuple[str, ...]) -> dict[str, str]:
@@ -154,14 +221,6 @@ def _write_settings(file: Path, text: str) -> MasterSettings:
     files.write_private(target, text.encode(), mode=0o644)
     click.echo(f"settings written to {target}")
     return config.load_master(file)
-
-
-def _write_kubeconfig(settings: MasterSettings, path: str | None) -> None:
-    from orchestr8.pki import kubeconfig
-
-    document = kubeconfig_document(settings, None, for_this_host=True, running=False)
-    for line in kubeconfig_hints(kubeconfig.merge_into_file(kubeconfig_path(path), document), default_kubeconfig()):
-        click.echo(line)
 
 
 def restore_cluster(

@@ -1,6 +1,7 @@
 """Make this host a worker, or another master, of a cluster, for `orchestr8 join`.
 
-Nothing is started. Identity and settings are written, and the last line says how to start.
+Identity and settings are written. Run from the file on a host with systemd, it also installs what is missing, starts
+the role and waits until it is ready; otherwise the last line says how to start.
 """
 
 from __future__ import annotations
@@ -17,25 +18,35 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import UNREACHABLE, Failure, must_be_writable
 from orchestr8.cli.files import read_text
+from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints
+from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
 from orchestr8.names import host_name, host_port, with_port
 
 if TYPE_CHECKING:
+    from orchestr8.config import MasterSettings
     from orchestr8.pki.join import JoinResult
+    from orchestr8.pki.join_tokens import JoinToken
 
 _RPC_PORT = 7443
 _JOIN_SECONDS = 60
-_UNITS = Path("/etc/systemd/system")
-_DROP_IN = "10-join.toml"
+DROP_IN = "10-join.toml"
 _SEE_STATUS = "see `orchestr8 status` on a master: which ones are up, and where; firewalls must let the port through"
+
+start_option = click.option(
+    "--start/--no-start",
+    default=None,
+    help="Install, start with systemd and wait until ready; default: if run from the file with the usual folders.",
+)
 
 
 @click.command(
     epilog="""\b
 Examples (make the token on a master with `orchestr8 token create`):
-  orchestr8 join 10.0.0.1:7443                                as a worker named after this host; asks for the token
-  orchestr8 join 10.0.0.1:7443 --token-file t --name w1 --start    and start it with systemd
-  orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x... --master --name m4      as a further master
+  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x...                      as a worker named after this host
+  ./orchestr8 join 10.0.0.1:7443 o8.p71a0b.77x... --master --worker    as a further master that runs pods too
+  ./orchestr8 join 10.0.0.1:7443 --name w1                             asks for the token
+  ./orchestr8 join 10.0.0.1:7443 --token-file t --no-start             to change settings before the first start
 A token in the command line can be seen by every user of this host as long as the command runs.
 """
 )
@@ -43,6 +54,7 @@ A token in the command line can be seen by every user of this host as long as th
 @click.argument("token", metavar="[TOKEN]", required=False)
 @click.option("--token-file", type=read_text, metavar="FILE", help="File with the token; - is standard input.")
 @click.option("--master", "as_master", is_flag=True, help="Join as a master.")
+@click.option("--worker", "also_worker", is_flag=True, help="With --master: run pods on this host too.")
 @click.option(
     "--learner", is_flag=True, help="Join as a master that replicates and does not vote, until it is promoted."
 )
@@ -54,51 +66,131 @@ A token in the command line can be seen by every user of this host as long as th
 )
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory; default: below /var/lib/orchestr8.")
 @click.option("--config-dir", type=click.Path(path_type=Path), help="Configuration folder; default: /etc/orchestr8.")
-@click.option("--start", is_flag=True, help="Enable and start the systemd unit.")
+@start_option
 @click.option("--force", is_flag=True, help="Join even if this host has joined before.")
 def join(
     address: str,
     token: str | None,
     token_file: str | None,
     as_master: bool,
+    also_worker: bool,
     learner: bool,
     name: str | None,
     own_address: str | None,
     data_dir: Path | None,
     config_dir: Path | None,
-    start: bool,
+    start: bool | None,
     force: bool,
 ) -> None:
     """Join this host to a cluster, as a worker or another master."""
     from orchestr8 import config
-    from orchestr8.pki import files
+    from orchestr8.cli.host import installation, units
+    from orchestr8.pki import files, join_tokens
 
     if token is not None and token_file is not None:
         raise click.UsageError("give the token once: as TOKEN or with --token-file")
     role = "master" if as_master or learner else "worker"
+    roles = list(dict.fromkeys([role, "worker"] if also_worker else [role]))
+    starts = wants_start(start, both_roles=len(roles) > 1, has_own_places=bool(data_dir or config_dir))
     host = name.lower() if name else host_name()
     where = _with_port(address)
     folder = (data_dir or config.STATE_DIR / role) / "pki"
-    drop_in = (config_dir or config.CONFIG_DIR) / f"{role}.d" / _DROP_IN
+    drop_in = (config_dir or config.CONFIG_DIR) / f"{role}.d" / DROP_IN
     with reporting_errors(of_api=False):
-        must_be_writable(folder, drop_in.parent)  # checked before the token is used up
+        must_be_writable(folder, drop_in.parent)  # all is checked before the token is used up
         if files.load_identity(folder) is not None and not force:
-            raise Failure(f"this host has joined already ({folder})", "to join another cluster, add --force", 4)
+            hint = f"to start it: systemctl enable --now {units.unit_of(role)}; to join another cluster, add --force"
+            raise Failure(f"this host has joined already ({folder})", hint, 4)
         chosen_address = own_address or _route_address(where)
-        joined = _join_cluster(where, _token(token, token_file), host, chosen_address, as_master or learner, learner)
-        if joined.authority is not None:
-            files.save_authority(folder, joined.authority)
-        if joined.recovery_key:
-            from orchestr8.backup import recovery_keys
-
-            recovery_keys.save(folder, [recovery_keys.parse(joined.recovery_key)])
-        files.save_identity(folder, joined.identity)
+        parsed = join_tokens.parse(_token(token, token_file))
+        if starts:
+            installation.prepare_for(roles, "join", host, data_dir)
+        joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
         saved_address = chosen_address if role == "master" else own_address
-        files.write_private(drop_in, _settings(role, host, saved_address, joined, data_dir).encode(), mode=0o644)
-    click.echo(f"joined as {role} {host}; identity in {folder}, settings in {drop_in}")
+        _save(joined, folder, drop_in, _settings(role, host, saved_address, joined, data_dir))
+        click.echo(f"joined as {role} {host}; identity in {folder}, settings in {drop_in}")
+        if starts:
+            _start(roles, host, own_address, must_vote=not learner)
+            return
     if role == "worker":
         _warn_about_requirements()
-    _start_or_explain(role, start)
+    unit = units.unit_of(role)
+    if (units.UNIT_DIR / unit).exists():
+        click.echo(f"start it:  systemctl enable --now {unit}")
+    else:
+        click.echo(
+            f"start it:  orchestr8 install && systemctl enable --now {unit}"
+            f"    (or, in the foreground: orchestr8 {role})"
+        )
+
+
+def wants_start(start: bool | None, *, both_roles: bool, has_own_places: bool) -> bool:
+    """Return whether the role is started. The worker on a master's host gets its token from the running master."""
+    from orchestr8.cli.host import installation
+
+    if both_roles and (start is False or has_own_places):
+        raise click.UsageError("--worker needs the master started by systemd, with the default folders")
+    return installation.will_start(both_roles or start, has_own_places=has_own_places)
+
+
+def add_worker_to_master(name: str, own_address: str | None) -> None:
+    """Make the host of a running master a worker too, unless it is one, and start that."""
+    from orchestr8 import config
+    from orchestr8.cli.host import access, roles
+    from orchestr8.cli.verbs.token import create_token
+    from orchestr8.pki import ca, files
+
+    master, folder = config.load_master(), Path(config.load_worker().worker.data_dir) / "pki"
+    with access.as_administrator(master) as cluster:
+        identity = files.load_identity(folder)
+        trusted = ca.split_bundle(cluster.access.ca_pem or b"")
+        if identity is None or set(trusted).isdisjoint(ca.split_bundle(identity.ca_pem)):
+            token, _ = create_token(cluster, "worker", uses=1, ttl=None, name=name)
+            joined = _join_cluster(config.own_rpc_address(master), token, name, "", as_master=False, learner=False)
+            drop_in = config.CONFIG_DIR / "worker.d" / DROP_IN
+            _save(joined, folder, drop_in, _settings("worker", name, own_address, joined, None))
+    roles.start_worker(config.load_worker())
+
+
+def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: bool) -> None:
+    from orchestr8 import config
+    from orchestr8.cli.host import roles
+
+    if "master" not in wanted:
+        roles.start_worker(config.load_worker())
+        click.echo("Next, on a master:  orchestr8 status")
+        return
+    settings = config.load_master()
+    roles.start_master(settings, must_vote=must_vote)
+    try:
+        write_own_kubeconfig(settings, default_kubeconfig())
+    except ConfigError as error:
+        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+    if "worker" in wanted:
+        add_worker_to_master(name, own_address)
+    click.echo("Next:  orchestr8 status")
+
+
+def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
+    """Add the cluster of this host's master to a kubeconfig, as its current context."""
+    from orchestr8.pki import kubeconfig
+
+    document = kubeconfig_document(settings, None, for_this_host=True, running=False)
+    for line in kubeconfig_hints(kubeconfig.merge_into_file(path, document), default_kubeconfig()):
+        click.echo(line)
+
+
+def _save(joined: JoinResult, folder: Path, drop_in: Path, settings: str) -> None:
+    from orchestr8.pki import files
+
+    if joined.authority is not None:
+        files.save_authority(folder, joined.authority)
+    if joined.recovery_key:
+        from orchestr8.backup import recovery_keys
+
+        recovery_keys.save(folder, [recovery_keys.parse(joined.recovery_key)])
+    files.save_identity(folder, joined.identity)
+    files.write_private(drop_in, settings.encode(), mode=0o644)
 
 
 def _with_port(address: str) -> str:
@@ -133,20 +225,19 @@ def _warn_about_requirements() -> None:
         output.print_warnings([error.message])
 
 
-def _join_cluster(where: str, token: str, name: str, own_address: str, as_master: bool, learner: bool) -> JoinResult:
+def _join_cluster(
+    where: str, token: JoinToken, name: str, own_address: str, as_master: bool, learner: bool
+) -> JoinResult:
     import trio
 
-    from orchestr8.pki import join_tokens
     from orchestr8.pki.join import join_as_master, join_as_worker
-
-    parsed = join_tokens.parse(token)
 
     async def ask() -> JoinResult:
         with trio.move_on_after(_JOIN_SECONDS):
             if as_master:
                 address = host_port(own_address, _RPC_PORT)
-                return await join_as_master([where], parsed, name, [own_address, name], address=address, held=learner)
-            return await join_as_worker([where], parsed, name)
+                return await join_as_master([where], token, name, [own_address, name], address=address, held=learner)
+            return await join_as_worker([where], token, name)
         raise Unavailable(f"no answer from {where} within {_JOIN_SECONDS} s")
 
     try:
@@ -188,23 +279,3 @@ def _route_address(where: str) -> str:
         raise Failure(
             f"there is no way to {where}: {error.strerror}", "check the address, or give --own-address", UNREACHABLE
         ) from error
-
-
-def _start_or_explain(role: str, start: bool) -> None:
-    import subprocess
-
-    unit = f"orchestr8-{role}.service"
-    if start:
-        if not (_UNITS / unit).exists():
-            raise Failure(f"{unit} is not installed", "orchestr8 install")
-        try:
-            subprocess.run(["systemctl", "enable", "--now", unit], check=True, stdin=subprocess.DEVNULL)
-        except (OSError, subprocess.CalledProcessError) as error:
-            raise Failure(f"this host has joined, but {unit} does not start", f"journalctl -u {unit}") from error
-    elif (_UNITS / unit).exists():
-        click.echo(f"start it:  systemctl enable --now {unit}")
-    else:
-        click.echo(
-            f"start it:  orchestr8 install && systemctl enable --now {unit}"
-            f"    (or, in the foreground: orchestr8 {role})"
-        )

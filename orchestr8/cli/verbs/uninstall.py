@@ -1,4 +1,4 @@
-"""Remove the systemd units, and with --purge everything of orchestr8 on this host, for `orchestr8 uninstall`.
+"""Remove the systemd units, or everything of orchestr8 on this host, for `orchestr8 uninstall`.
 
 Without --purge a later install continues where this one ended. Pods and images belong to Podman: they are listed, and
 removed with --pods. A node whose pods still run stays in the cluster, because they would be started elsewhere as well.
@@ -6,8 +6,6 @@ removed with --pods. A node whose pods still run stays in the cluster, because t
 
 from __future__ import annotations
 
-import contextlib
-import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,45 +13,55 @@ from typing import TYPE_CHECKING
 import click
 
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, failure, needs_root
+from orchestr8.cli.host import units
 from orchestr8.cli.output import format_count
-from orchestr8.cli.verbs.install import ORDER, UNIT_DIR, UNITS, USER, call, has_user
+from orchestr8.errors import Orchestr8Error
+from orchestr8.release import tree, versions
 
 if TYPE_CHECKING:
     from orchestr8.config import WorkerSettings
     from orchestr8.worker.removal import PodmanLeftovers
 
 _FOLDERS = (Path("/var/lib/orchestr8"), Path("/etc/orchestr8"), Path("/run/orchestr8"))
+_FROM_PACKAGE = Path("/usr/lib/orchestr8")
+_DRAIN_SECONDS = 900.0
 
 
 @click.command(
     epilog="""\b
 Examples (as root):
+  orchestr8 uninstall --all             leaves the cluster in order, then removes everything, this program too
   orchestr8 uninstall                   stops and removes the units; pods, state and settings stay
   orchestr8 uninstall --purge           and its node, network, state, settings and the user orchestr8, for good
   orchestr8 uninstall --purge --pods    and what Podman has of it: pods and their images
 """
 )
-@click.option("--unit-dir", type=click.Path(path_type=Path), default=UNIT_DIR, show_default=True)
-@click.option("--purge", is_flag=True, help="Also remove everything else of orchestr8 on this host.")
+@click.option("--all", "everything", is_flag=True, help="Leave the cluster; then --purge --pods, and the program.")
+@click.option("--force", is_flag=True, help="With --all: move no pods, and leave the list of masters as it is.")
+@click.option("--unit-dir", type=click.Path(path_type=Path), default=units.UNIT_DIR, show_default=True)
+@click.option("--purge", is_flag=True, help="Also remove its node, network, state and settings.")
 @click.option(
     "--pods", "with_pods", is_flag=True, help="With --purge: also remove its pods, and the images pulled for them."
 )
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-def uninstall(unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
+def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
     """Remove the systemd units, or everything of orchestr8 on this host."""
-    if with_pods and not purge:
+    if with_pods and not (purge or everything):
         raise click.UsageError("--pods goes with --purge")
-    if not purge:
+    if force and not everything:
+        raise click.UsageError("--force goes with --all")
+    if not (purge or everything):
         _remove_units(unit_dir)
         remaining = [str(folder) for folder in _FOLDERS if folder.exists()] + (
-            [f"the user {USER}"] if has_user() else []
+            [f"the user {units.USER}"] if units.has_user() else []
         )
         click.echo(
             f"left: {', '.join(remaining) or 'nothing'}" + ("; remove them: uninstall --purge" if remaining else "")
         )
         click.echo("Pods run on. A later `orchestr8 install` goes on from here.")
         return
+    needs_root("uninstall")
     with reporting_errors(of_api=False):
         settings = _settings()
         _refuse_mounted(settings)
@@ -61,21 +69,40 @@ def uninstall(unit_dir: Path, purge: bool, with_pods: bool, yes: bool) -> None:
             click.confirm(
                 "This deletes orchestr8's state on this host for good, with the data of claims. Continue?", abort=True
             )
-        _purge(unit_dir, settings, with_pods)
+        if everything and not force:
+            _leave()
+            settings = _settings()
+        _purge(unit_dir, settings, with_pods or everything)
+        if everything:
+            _remove_program()
+    if tree.running_tree() is None:
+        if sys.prefix != sys.base_prefix:
+            click.echo(f"left: this program; remove it: rm -r {sys.prefix}")
+    elif not everything:
+        click.echo("left: this program; remove it: orchestr8 uninstall --all")
+    elif _FROM_PACKAGE.exists():
+        click.echo("left: Debian's package; remove it: apt remove orchestr8")
+
+
+def _leave() -> None:
+    from orchestr8.cli.host import leaving
+
+    try:
+        master, worker = leaving.own_roles()
+        if not leaving.is_whole_cluster(master, worker):
+            leaving.leave(master, worker, force=True, seconds=_DRAIN_SECONDS)
+    except Orchestr8Error as error:
+        hint = "if its cluster is gone, or shall not be asked: orchestr8 uninstall --all --force"
+        raise Failure(f"this host cannot leave: {error.message}", hint, failure(error).exit_code) from error
 
 
 def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     """Remove everything, the worker first: the master that it has to ask may run on this host."""
-    import trio
+    from orchestr8.cli import terminal_files
+    from orchestr8.cli.host import leaving
+    from orchestr8.worker import removal
 
-    from orchestr8.worker import lifecycle, removal
-
-    run_dir = Path(settings.worker.run_dir)
-    if with_pods and lifecycle.running_pid(run_dir):
-        lifecycle.mark_shutdown(run_dir)  # the worker then stops its pods in order first
-    _remove_unit(unit_dir, "orchestr8-worker.service")
-    if pid := lifecycle.running_pid(run_dir):
-        raise Failure(f"orchestr8 still runs on this host (process {pid})", f"end it first: kill {pid}", 4)
+    leaving.stop_worker(settings, with_pods=with_pods)
     leftovers = removal.podman_leftovers(settings)
     if with_pods:
         removal.remove_from_podman(leftovers)
@@ -83,17 +110,27 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     _leave_cluster(settings, leftovers)
     _remove_units(unit_dir)
     if Path(settings.worker.data_dir).exists():
-        trio.run(removal.remove_network, settings)
-        removal.unmount(settings)
-        removal.forget_registries()
-    _forget_kubeconfig()
+        leaving.remove_worker_from_kernel(settings)
+    leaving.forget_kubeconfig(_FOLDERS[0] / "master")
     cache = Path.home() / ".cache" / "orchestr8"
-    for folder in filter(Path.exists, (Path(settings.worker.data_dir), run_dir, *_FOLDERS, cache)):
+    for folder in filter(
+        Path.exists, (Path(settings.worker.data_dir), Path(settings.worker.run_dir), *_FOLDERS, cache)
+    ):
         _remove(folder)
-    if has_user():
-        call("userdel", USER)
-        click.echo(f"removed the system user {USER}")
+    if terminal_files.remove():
+        click.echo(f"removed completion and manual pages from {terminal_files.SHARE}")
+    if units.has_user():
+        units.call("userdel", units.USER)
+        click.echo(f"removed the system user {units.USER}")
     _print_leftovers(leftovers)
+
+
+def _remove_program() -> None:
+    """Remove every version that came from a file. This program may be one of them: nothing can be imported after it."""
+    if versions.COMMAND.is_symlink() and versions.COMMAND.readlink().is_relative_to(versions.FOLDER):
+        _remove(versions.COMMAND)
+    for folder in filter(Path.exists, (versions.FOLDER, versions.ROOT_CACHE)):
+        _remove(folder)
 
 
 def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None:
@@ -103,7 +140,6 @@ def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None
     """
     import trio
 
-    from orchestr8.errors import Orchestr8Error
     from orchestr8.worker import removal
 
     name = settings.worker.name
@@ -118,26 +154,6 @@ def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None
         click.echo(f"node {name} has left the cluster")
     except Orchestr8Error as error:
         click.echo(f"no master removed node {name} ({error.message}); if the cluster lives on, {hint}", err=True)
-
-
-def _forget_kubeconfig() -> None:
-    """Remove the administrator's context of a cluster that this host was a master of."""
-    from orchestr8.errors import Orchestr8Error
-    from orchestr8.pki import files, kubeconfig
-
-    path = kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home())
-    existed = path.exists()
-    try:
-        authority = files.load_authority(_FOLDERS[0] / "master" / "pki")
-        context = kubeconfig.remove_cluster(path, authority.certificate_pem) if authority is not None else ""
-    except Orchestr8Error:  # without a CA or a kubeconfig there is no context of ours
-        return
-    if context:
-        click.echo(f"left: context {context} in {path}; remove it: kubectl config delete-context {context}")
-    elif existed and not path.exists():
-        click.echo(f"removed {path}")
-        with contextlib.suppress(OSError):  # the folder holds something else
-            path.parent.rmdir()
 
 
 def _settings() -> WorkerSettings:
@@ -160,22 +176,8 @@ def _refuse_mounted(settings: WorkerSettings) -> None:
 
 
 def _remove_units(unit_dir: Path) -> None:
-    for name in UNITS:
-        _remove_unit(unit_dir, name)
-    if (unit_dir / ORDER).exists():
-        _remove(unit_dir / ORDER)
-        with contextlib.suppress(OSError):  # the folder holds somebody else's file
-            (unit_dir / ORDER).parent.rmdir()
-        if unit_dir == UNIT_DIR:
-            call("systemctl", "daemon-reload")
-
-
-def _remove_unit(unit_dir: Path, name: str) -> None:
-    if not (unit_dir / name).exists():
-        return
-    if unit_dir == UNIT_DIR:
-        call("systemctl", "disable", "--now", name)
-    _remove(unit_dir / name)
+    for path in units.remove_units(unit_dir):
+        click.echo(f"removed {path}")
 
 
 def _print_leftovers(leftovers: PodmanLeftovers) -> None:
@@ -193,8 +195,6 @@ def _print_leftovers(leftovers: PodmanLeftovers) -> None:
         click.echo("  podman pod rm -f -t 0 $(podman pod ls -q --filter label=io.orchestr8.pod.uid)")
     if leftovers.images:
         click.echo("  remove images: podman rmi NAME")
-    if sys.prefix != sys.base_prefix:
-        click.echo(f"left: this program; remove it: rm -r {sys.prefix}")
 
 
 def _remove(path: Path) -> None:

@@ -15,17 +15,17 @@ from pathlib import Path
 
 BASELINE = "40eb196291cb2dc984cce9ae6fd48c33d10ba7d9"
 # Of its own time: its workers do not start with a newer cryptography, and this version has no CEL library.
-_LIBRARIES = ("cryptography==50.0.2", "cel-expr-python==0.1.4")
-_ARCHIVE = Path(__file__).with_name("previous.tar.xz")
+LIBRARIES = ("cryptography==50.0.2", "cel-expr-python==0.1.4")
+ARCHIVE = Path(__file__).with_name("previous.tar.xz")
 
 
 def unpacked(folder: Path) -> list[str]:
     """Unpack the source into ``folder``, and return the command line that stands for its `orchestr8`."""
-    with tarfile.open(_ARCHIVE) as archive:
+    with tarfile.open(ARCHIVE) as archive:
         archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
         archive.extractall(folder)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
-    subprocess.run([*pip, f"--target={folder}", *_LIBRARIES], check=True)
+    subprocess.run([*pip, f"--target={folder}", *LIBRARIES], check=True)
     program = ["env", f"PYTHONPATH={folder}", "PYTHONDONTWRITEBYTECODE=1", sys.executable]
     where = subprocess.run(
         [*program, "-c", "import orchestr8; print(orchestr8.__file__)"],

@@ -13,8 +13,8 @@ from click.testing import CliRunner
 from cryptography import x509
 
 from orchestr8 import config
+from orchestr8.cli.host.units import in_unit
 from orchestr8.cli.main import main
-from orchestr8.cli.verbs.install import in_unit
 from orchestr8.clock import Clock
 from orchestr8.errors import Unavailable
 from orchestr8.names import system_name_generator, with_port

@@ -1,0 +1,1 @@
+"""Set up this host and take it down again: the program, packages, units and roles."""

@@ -1,0 +1,67 @@
+"""Open the cluster with what this host holds, whatever the kubeconfig says: a master's CA or a worker's certificate."""
+
+from __future__ import annotations
+
+import base64
+import json
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.local_master import kubeconfig_document
+from orchestr8.config import MasterSection, MasterSettings, WorkerSettings
+from orchestr8.errors import ConfigError
+from orchestr8.pki import files, kubeconfig
+
+
+@contextmanager
+def as_administrator(settings: MasterSettings) -> Iterator[Cluster]:
+    """Open the cluster as its administrator, at this host's master first. Raises ConfigError without a CA."""
+    with _opened(kubeconfig_document(settings, None, for_this_host=True)) as cluster:
+        yield cluster
+
+
+@contextmanager
+def as_node(settings: WorkerSettings) -> Iterator[Cluster]:
+    """Open the cluster as this host's node, which has rights to itself and its pods. Raises ConfigError."""
+    from orchestr8.worker.main import known_masters
+
+    folder = Path(settings.worker.data_dir)
+    identity = files.load_identity(folder / "pki")
+    hosts = [address.rpartition(":")[0] for address in known_masters(folder, settings.worker.masters)]
+    if identity is None or not hosts:
+        raise ConfigError("this host has not joined a cluster as a worker")
+    servers = [kubeconfig.server_url(host, MasterSection().api_port) for host in hosts]
+    user = {"client-certificate-data": _base64(identity.certificate_pem), "client-key-data": _base64(identity.key_pem)}
+    at = {
+        "server": servers[0],
+        "certificate-authority-data": _base64(identity.ca_pem),
+        "extensions": [{"name": kubeconfig.EXTENSION, "extension": {"servers": servers}}],
+    }
+    document = {
+        "clusters": [{"name": "own", "cluster": at}],
+        "users": [{"name": "own", "user": user}],
+        "contexts": [{"name": "own", "context": {"cluster": "own", "user": "own"}}],
+        "current-context": "own",
+    }
+    with _opened(document) as cluster:
+        yield cluster
+
+
+@contextmanager
+def _opened(document: dict[str, Any]) -> Iterator[Cluster]:
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
+        json.dump(document, file)
+        file.flush()
+        cluster = Cluster([Path(file.name)], None, None)
+    try:
+        yield cluster
+    finally:
+        cluster.api.close()
+
+
+def _base64(data: bytes) -> str:
+    return base64.b64encode(data).decode()

@@ -1,0 +1,188 @@
+"""Take this host out of its cluster: move its pods away, and give up its node and its place among the masters.
+
+Each role's keys are deleted last, so a run that was interrupted is continued by the next one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+from urllib.parse import quote
+
+import click
+import trio
+
+from orchestr8 import config
+from orchestr8.api.status import document_is_ready
+from orchestr8.cli import hosts, output
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.evictions import DrainRules, PodRemoval, pods_to_remove, print_forecast
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.host import access, units
+from orchestr8.cli.http import MERGE
+from orchestr8.cli.local_master import local_master_settings
+from orchestr8.config import MasterSettings, WorkerSettings
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.master.state_lock import exclusive_state
+from orchestr8.pki import files, kubeconfig
+from orchestr8.settings_sources import read_file
+from orchestr8.worker import lifecycle, removal
+from orchestr8.worker.agent.images import garbage_collection
+from orchestr8.worker.disk import remove_tree
+
+_CLAIMS = "volumes"
+_KEPT = (_CLAIMS, "seccomp", garbage_collection.FILE)  # what is the owner's, and which images `uninstall` may remove
+_WRITTEN = ("10-join.toml", "20-init.toml", "20-restore.toml", "20-masters.toml")
+
+
+def own_roles() -> tuple[MasterSettings | None, WorkerSettings | None]:
+    """Return the settings of each role in which this host belongs to a cluster. Raises ConfigError."""
+    master, worker = local_master_settings(None, None), config.load_worker()
+    is_master = files.load_authority(Path(master.master.data_dir) / "pki") is not None
+    is_worker = files.load_identity(Path(worker.worker.data_dir) / "pki") is not None
+    return master if is_master else None, worker if is_worker else None
+
+
+def is_whole_cluster(master: MasterSettings | None, worker: WorkerSettings | None) -> bool:
+    """Return whether the cluster has no other host than this one. Raises Unavailable."""
+    if master is None:
+        return False
+    if (Path(master.master.data_dir) / config.UP_FILE).exists():
+        return True
+    with access.as_administrator(master) as cluster:
+        status = cluster.api.get("/orchestr8/v1/status")
+    own_nodes = [worker.worker.name] if worker else []
+    return len(status["masters"]) == 1 and all(each["name"] in own_nodes for each in status["nodes"])
+
+
+def leave(master: MasterSettings | None, worker: WorkerSettings | None, *, force: bool, seconds: float) -> None:
+    """Leave in these roles. Raises Failure and the API's errors; what would be lost is refused before any change."""
+    if worker is not None and not force:
+        _refuse_claims(worker)
+    if master is not None:
+        with access.as_administrator(master) as cluster:
+            is_member = _turn_to_other_masters(cluster, master.master.name)
+            if worker is not None:
+                _leave_as_worker(cluster, worker, force, seconds)
+            _leave_as_master(cluster, master, is_member=is_member)
+    elif worker is not None:
+        with access.as_node(worker) as cluster:
+            _leave_as_worker(cluster, worker, force, seconds)
+
+
+def _refuse_claims(settings: WorkerSettings) -> None:
+    folder = Path(settings.worker.data_dir) / _CLAIMS
+    if folder.is_dir() and any(each.is_dir() for each in folder.iterdir()):
+        hint = "on a master, move it first (orchestr8 volume list, volume move); or leave it behind with --force"
+        raise Failure(f"node {settings.worker.name} holds the data of claims, in {folder}", hint, 4)
+
+
+def _turn_to_other_masters(cluster: Cluster, name: str) -> bool:
+    """Ask the other masters from now on, and return whether they count this one. Raises Failure for the last one."""
+    others = [each for each in hosts.list_masters(cluster) if each["name"] != name]
+    if all(each["role"] == "learner" for each in others):
+        hint = "add another master first; to end the cluster: orchestr8 uninstall --all --force"
+        raise Failure(f"{name} is the only master", hint, 4)
+    cluster.use_masters(sorted(others, key=lambda each: not each["connected"]))
+    masters = hosts.list_masters(cluster)
+    voters = [each for each in masters if each["role"] != "learner" and each["name"] != name]
+    absent = [each["name"] for each in voters if not each["connected"]]
+    if 2 * len(absent) >= len(voters):
+        raise Failure(f"without {name} the masters would have no quorum", f"first bring back {', '.join(absent)}", 4)
+    return any(each["name"] == name for each in masters)
+
+
+def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: float) -> None:
+    name, folder = settings.worker.name, Path(settings.worker.data_dir)
+    try:
+        _drain(cluster, settings, force, seconds)
+    except (Unavailable, Forbidden) as error:  # masters of the first release let no node cordon itself
+        raise type(error)(f"{error.message}; on a master instead: orchestr8 node remove {name}") from error
+    stop_worker(settings, with_pods=True)
+    leftovers = removal.podman_leftovers(settings)
+    removal.remove_from_podman(removal.PodmanLeftovers(leftovers.pods, []))
+    trio.run(removal.leave_cluster, settings)
+    click.echo(f"node {name} has left the cluster")
+    remove_worker_from_kernel(settings)
+    for path in sorted(folder.iterdir(), key=lambda path: path.name == "pki"):
+        if path.name not in _KEPT:
+            remove_tree(path)
+    remove_tree(Path(settings.worker.run_dir))
+    _forget_settings("worker")
+
+
+def _drain(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: float) -> None:
+    """Evict the node's pods, unless no worker is there to end them."""
+    name = settings.worker.name
+    path = f"/api/v1/nodes/{name}"
+    try:
+        node = cluster.api.get(path)
+    except NotFound:
+        return
+    if not (document_is_ready(node) and lifecycle.running_pid(Path(settings.worker.run_dir))):
+        return
+    rules = DrainRules(force, True, force, data_option="--force", by_node=True)
+    pods = pods_to_remove(cluster, name, None, rules)
+    cluster.api.request("PATCH", path, {"spec": {"unschedulable": True}}, content_type=MERGE)
+    print_forecast(cluster, [name], pods)
+    PodRemoval(cluster, timeout_seconds=seconds, rules=rules).run(pods)
+
+
+def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
+    """Stop and disable the worker. Raises Failure if it runs without systemd."""
+    run_dir = Path(settings.worker.run_dir)
+    if with_pods and lifecycle.running_pid(run_dir):
+        lifecycle.mark_shutdown(run_dir)  # the worker then stops its pods in order first
+    units.disable("worker")
+    if pid := lifecycle.running_pid(run_dir):
+        raise Failure(f"orchestr8 still runs on this host (process {pid})", f"end it first: kill {pid}", 4)
+
+
+def remove_worker_from_kernel(settings: WorkerSettings) -> None:
+    """Remove the network and the mounts of a worker that has stopped, and what it has told Podman of registries."""
+    trio.run(removal.remove_network, settings)
+    removal.unmount(settings)
+    removal.forget_registries()
+
+
+def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: bool) -> None:
+    name, folder = settings.master.name, Path(settings.master.data_dir)
+    if is_member:
+        answer = cluster.api.request("POST", f"{hosts.MASTERS_PATH}/{quote(name, safe='')}/remove", {}).json()
+        output.print_warnings(answer.get("warnings") or ())
+    click.echo(f"master {name} has left the cluster")
+    units.disable("master")
+    with exclusive_state(folder):
+        forget_kubeconfig(folder)
+        remove_tree(folder)
+    _forget_settings("master")
+
+
+def _forget_settings(role: str) -> None:
+    """Remove the settings that say which cluster the role belongs to. Those of the host's owner stay."""
+    for name in _WRITTEN:
+        (config.CONFIG_DIR / f"{role}.d" / name).unlink(missing_ok=True)
+    file = config.CONFIG_DIR / f"{role}.toml"
+    sections = read_file(file) if file.exists() else {}
+    if sections.keys() == {"master", "members"} and sections["master"].keys() <= {"name", "address", "data_dir"}:
+        file.unlink()
+    elif "members" in sections:
+        click.echo(f"left: [members] in {file}; take it out before this host joins as a master again")
+
+
+def forget_kubeconfig(master_dir: Path) -> None:
+    """Remove the administrator's context of the cluster whose master has this state directory."""
+    path = kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home())
+    existed = path.exists()
+    try:
+        authority = files.load_authority(master_dir / "pki")
+        context = kubeconfig.remove_cluster(path, authority.certificate_pem) if authority is not None else ""
+    except Orchestr8Error:  # without a CA or a kubeconfig there is no context of ours
+        return
+    if context:
+        click.echo(f"left: context {context} in {path}; remove it: kubectl config delete-context {context}")
+    elif existed and not path.exists():
+        click.echo(f"removed {path}")
+        with contextlib.suppress(OSError):  # the folder holds something else
+            path.parent.rmdir()

@@ -1,0 +1,187 @@
+"""Place and remove the systemd units, and enable and disable a role by its unit.
+
+The units hide home directories from a master, so a program that lies in one is refused.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import click
+
+from orchestr8.cli.failures import Failure, failure_of_file
+from orchestr8.release import tree, versions
+
+ROLES = ("master", "worker")
+UNIT_DIR = Path("/etc/systemd/system")
+USER = "orchestr8"
+
+_PACKAGE = Path(__file__).resolve().parents[2]
+_HOMES = (Path("/home"), Path("/root"), Path("/run/user"))
+
+
+def has_systemd() -> bool:
+    """Return whether systemd is installed, be it in an image that has not booted yet."""
+    return shutil.which("systemctl") is not None
+
+
+def systemd_runs() -> bool:
+    return Path("/run/systemd/system").is_dir()  # sd_booted(3)
+
+
+def unit_of(role: str) -> str:
+    return f"orchestr8-{role}.service"
+
+
+def active_roles() -> list[str]:
+    """Return the roles that systemd runs on this host."""
+    if not systemd_runs():
+        return []
+    asking = ["systemctl", "is-active", *map(unit_of, ROLES)]
+    states = subprocess.run(asking, capture_output=True, text=True, check=False).stdout.split()
+    return [role for role, state in zip(ROLES, states, strict=False) if state in ("active", "reloading")]
+
+
+def enable(role: str) -> None:
+    """Start the role now, with the settings as they are now, and at every boot. Raises Failure."""
+    unit = unit_of(role)
+    if role == "worker":
+        call("systemctl", "enable", "--now", "podman.socket")
+    call("systemctl", "enable", unit)
+    try:
+        call("systemctl", "restart", unit)
+    except Failure as error:
+        raise Failure(f"this host is set up as a {role}, but {unit} does not start", f"journalctl -u {unit}") from error
+
+
+def disable(role: str) -> None:
+    """Stop the role, and start it at no later boot. A host without its unit is left as it is. Raises Failure."""
+    if systemd_runs() and (UNIT_DIR / unit_of(role)).exists():
+        call("systemctl", "disable", "--now", unit_of(role))
+
+
+def place_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
+    """Write the units of this program, and return the files that have changed. Raises Failure."""
+    program, source = _program(), _source()
+    if unit_dir == UNIT_DIR:
+        _make_user()
+    command, changed = " ".join(map(in_unit, program)), []
+    for name in _names():
+        text = (source / name).read_text().replace(f"ExecStart={versions.COMMAND} ", f"ExecStart={command} ")
+        if _write(unit_dir / name, text):
+            changed.append(unit_dir / name)
+    _reload(unit_dir)
+    return changed
+
+
+def remove_units(unit_dir: Path = UNIT_DIR) -> list[Path]:
+    """Stop and remove the units, and return the files that were there. Raises Failure."""
+    present = [unit_dir / name for name in _names() if (unit_dir / name).exists()]
+    # A path unit goes before the service that it would start, and the worker before the master that it talks to.
+    for path in sorted(present, key=lambda path: (path.suffix != ".path", path.name != unit_of("worker"))):
+        if unit_dir == UNIT_DIR and path.parent == unit_dir and systemd_runs():
+            call("systemctl", "disable", "--now", path.name)
+        try:
+            path.unlink()
+        except OSError as error:
+            raise failure_of_file(error) from error
+        if path.parent != unit_dir:
+            with contextlib.suppress(OSError):  # the folder holds somebody else's file
+                path.parent.rmdir()
+    if present:
+        _reload(unit_dir)
+    return present
+
+
+def refuse_unreachable_program() -> None:
+    """Raise Failure for a program that masters cannot read: they run as their own user and see no home directories."""
+    if tree.running_tree() is not None:  # it is copied to its place
+        return
+    for path in (Path(_program()[0]), _PACKAGE, Path(sys.base_prefix)):
+        real = path.resolve()
+        closed = [str(folder) for folder in real.parents if not folder.stat().st_mode & 0o001]
+        closed += [str(home) for home in _HOMES if real.is_relative_to(home)]
+        if closed:
+            raise Failure(
+                f"{path} lies in {closed[0]}, where the user {USER} that masters run as cannot read it",
+                "install it for all users: python3 -m venv /opt/orchestr8 && /opt/orchestr8/bin/pip install SOURCE",
+            )
+
+
+def in_unit(word: str) -> str:
+    """Quote one word of a command line for a unit. Source: systemd.service(5), COMMAND LINES."""
+    if re.fullmatch(r"[\w@/.:+-]+", word):
+        return word
+    escaped = re.sub(r'[\\"]', r"\\\g<0>", word).replace("%", "%%").replace("$", "$$").replace("\n", "\\n")
+    return f'"{escaped}"'
+
+
+def has_user() -> bool:
+    return subprocess.run(["getent", "passwd", USER], stdout=subprocess.DEVNULL, check=False).returncode == 0
+
+
+def call(*words: str) -> None:
+    try:
+        subprocess.run(words, check=True, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    except FileNotFoundError as error:
+        raise Failure(f"{words[0]} is not on this host", "install needs systemd and passwd") from error
+    except subprocess.CalledProcessError as error:
+        raise Failure(f"{' '.join(words)}: {error.stderr.strip()}", "run it as root" if os.geteuid() else "") from error
+
+
+def _source() -> Path:
+    """Return the folder with the units, in the installed package or beside it in a source tree."""
+    for folder in (_PACKAGE / "systemd", _PACKAGE.parent / "systemd"):
+        if (folder / unit_of("master")).exists():
+            return folder
+    raise Failure("this installation has no systemd units", "install orchestr8 with pip from its source tree")
+
+
+def _names() -> list[Path]:
+    source = _source()
+    return sorted(path.relative_to(source) for path in source.rglob("*") if path.is_file())
+
+
+def _program() -> list[str]:
+    """Return the command with which systemd is to start the running program."""
+    if tree.running_tree() is not None:
+        return [str(versions.COMMAND)]
+    called = Path(sys.argv[0])
+    if called.name == "orchestr8" and called.is_file():
+        return [os.path.abspath(called)]  # noqa: PTH100 - a link stays a link: what it points to may be upgraded
+    return [sys.executable, "-m", "orchestr8"]
+
+
+def _write(path: Path, text: str) -> bool:
+    """Replace the file whole, unless it has this text, and return whether it had another."""
+    new = path.with_name(f".{path.name}.new")
+    try:
+        if path.is_file() and path.read_bytes() == text.encode():
+            return False
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with new.open("wb") as file:
+            file.write(text.encode())
+            file.flush()
+            os.fsync(file.fileno())
+        new.chmod(0o644)
+        new.replace(path)
+    except OSError as error:
+        raise failure_of_file(error) from error
+    return True
+
+
+def _reload(unit_dir: Path) -> None:
+    if unit_dir == UNIT_DIR and systemd_runs():
+        call("systemctl", "daemon-reload")
+
+
+def _make_user() -> None:
+    if not has_user():
+        call("useradd", "--system", "--user-group", "--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin", USER)
+        click.echo(f"made the system user {USER}")

@@ -1,0 +1,59 @@
+"""A root of Debian 12 on which the previous version is installed as its README says: by pip, in /opt/orchestr8."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from tests.cluster.faults import previous
+from tests.install import debian
+
+_RELEASE = "bookworm"
+_AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
+_REACHING = ("etc/resolv.conf", "etc/hosts", _AUTHORITIES)
+_MAKE_SECONDS = 1200
+_LIBRARIES = (
+    *("trio==0.35.0", "anyio==4.16.0", "pysyncobj==0.3.17", "podman==5.8.0", "msgpack==1.2.4", "structlog==26.1.0"),
+    *("msgspec==0.23.0", "h11==0.16.0", "wsproto==1.3.2", "click==8.5.1", "PyYAML==6.0.5", "jsonpatch==1.49"),
+    *("dnspython==2.9.2", "tzdata", *previous.LIBRARIES),
+)
+# The archive has the source without its pyproject.toml, so the last lines do by hand what pip does with that.
+_INSTALL = f"""\
+apt-get update -qq; apt-get install -qq --no-install-recommends python3-venv
+python3 -m venv /opt/orchestr8
+/opt/orchestr8/bin/pip install --quiet --no-cache-dir {" ".join(_LIBRARIES)}
+cd /opt/orchestr8/lib/python3*/site-packages
+python3 -m tarfile --extract /previous.tar.xz; rm /previous.tar.xz; mv systemd orchestr8/
+python3 -m compileall -q orchestr8
+printf '#!/opt/orchestr8/bin/python3\\nfrom orchestr8.__main__ import main\\nmain()\\n' >/opt/orchestr8/bin/orchestr8
+chmod 755 /opt/orchestr8/bin/orchestr8
+ln -s /opt/orchestr8/bin/orchestr8 /usr/local/bin/orchestr8
+"""
+_ENTER = 'mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; exec chroot "$0" sh -ec "$1"'
+
+
+def root() -> Path:
+    bare = debian.root(_RELEASE)
+    return debian.kept("previous", [bare.name, previous.BASELINE, _INSTALL], lambda folder: _make(bare, folder))
+
+
+def _make(bare: Path, folder: Path) -> None:
+    """Install with the machine's network, and take away afterwards what leads to it."""
+    subprocess.run(["cp", "--archive", str(bare), str(folder)], check=True)
+    for path in _REACHING:
+        shutil.copyfile(f"/{path}", folder / path)
+    (folder / "etc/apt/sources.list").write_text("\n".join(debian.sources(_RELEASE)))
+    shutil.copy(previous.ARCHIVE, folder)
+    environment = {
+        "PATH": "/usr/sbin:/usr/bin",
+        "PIP_CERT": f"/{_AUTHORITIES}",
+        **{name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")},
+    }
+    apart = ["unshare", "--mount", "--propagation=private", "--pid", "--fork", "--kill-child"]
+    options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": _MAKE_SECONDS}
+    done = subprocess.run([*apart, "sh", "-ec", _ENTER, str(folder), _INSTALL], env=environment, check=False, **options)
+    assert done.returncode == 0, done.stdout[-3000:] + done.stderr
+    for path in (*_REACHING, "etc/apt/sources.list"):
+        shutil.copyfile(bare / path, folder / path)

@@ -1,0 +1,175 @@
+"""Which steps `orchestr8 cluster` takes, and what it refuses before the first."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from orchestr8.cli.remote import plan
+from orchestr8.cli.remote.cluster_file import Login, WantedHost
+from orchestr8.cli.remote.observed import ClusterState, JoinedRole, SeenHost, SeenMember
+from orchestr8.errors import Conflict
+from orchestr8.release.manifest import Manifest
+
+OURS = frozenset({b"ours"})
+ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate(("m1", "m2", "m3", "w1", "w2"), start=1)}
+SIZES = {"stub_bytes": 1, "stub_sha256": "", "archive_bytes": 1, "archive_sha256": "", "tree_bytes": 1}
+FILE = Manifest(version="0.2", commit="", architecture="x86_64", upgrades_from="0.1.0", **SIZES)
+
+
+def bare(name, *roles, **facts):
+    roles = roles or ("master" if name.startswith("m") else "worker",)
+    host = SeenHost(WantedHost(Login(name), roles), name, architecture="x86_64", addresses=(ADDRESSES[name],))
+    return replace(host, **facts)
+
+
+def joined(name, *roles, running=True, authorities=OURS, **facts):
+    host = bare(name, *roles, has_program=True, has_units=True, file_version=FILE.version)
+    return replace(host, roles={role: JoinedRole(name, authorities, running) for role in host.wanted.roles}, **facts)
+
+
+def cluster(masters="m1 m2 m3", nodes="w1", leader="m1", version=FILE.version):
+    def members(names):
+        return {
+            name.rstrip("?"): SeenMember(ADDRESSES[name.rstrip("?")], version, "?" not in name)
+            for name in names.split()
+        }
+
+    return ClusterState(leader, "10.0.0.1:7443", members(masters), members(nodes))
+
+
+def said(steps):
+    return [" ".join(filter(None, (step.action, str(step.host), step.role))) for step in steps]
+
+
+def all_joined(**facts):
+    return [joined(name, **facts) for name in ("m1", "m2", "m3", "w1")]
+
+
+def test_bare_hosts_all_get_the_file_before_the_cluster_is_made():
+    steps = plan.plan_growth([bare("m1", "master", "worker"), bare("m2"), bare("w1")], None, FILE)
+    assert said(steps) == [
+        *("install m1", "install m2", "install w1", "init m1 master"),
+        *("join m2 master", "join m1 worker", "join w1 worker"),
+    ]
+
+
+def test_what_is_as_it_shall_be_needs_no_step_and_no_file():
+    assert plan.plan_growth(all_joined(), cluster(), None) == []
+
+
+def test_a_run_that_was_interrupted_goes_on_where_it_ended():
+    installed = bare("m3", has_program=True, has_units=True, file_version=FILE.version)
+    hosts = [joined("m1"), joined("m2"), installed, joined("w1", running=False), bare("w2")]
+    steps = plan.plan_growth(hosts, cluster("m1 m2", ""), FILE)
+    assert said(steps) == ["install w2", "start w1 worker", "join m3 master", "join w2 worker"]
+
+
+def test_a_first_master_that_lost_its_disk_joins_and_founds_nothing():
+    hosts = [bare("m1", "master", "worker"), joined("m2"), joined("m3")]
+    steps = plan.plan_growth(hosts, cluster("m1? m2 m3", "m1", leader="m2"), FILE)
+    assert said(steps) == ["install m1", "delete node m1 worker", "join m1 master", "join m1 worker"]
+
+
+def test_stopped_masters_are_started_before_anything_is_decided():
+    hosts = [joined("m1", running=False), joined("m2", running=False), bare("m3")]
+    assert said(plan.plan_growth(hosts, None, FILE)) == ["start m1 master", "start m2 master"]
+
+
+@pytest.mark.parametrize(
+    ("first", "other", "address"),
+    [
+        (bare("m1", reached_at="10.0.0.1"), bare("w1"), "10.0.0.1"),
+        (bare("m1"), bare("w1", reached_from="10.0.0.1"), "10.0.0.1"),
+        (bare("m1", reached_at="127.0.1.1"), bare("w1", reached_from="10.9.9.9"), ""),
+        (bare("m1", reached_at="fe80::1", addresses=("fe80::1",)), bare("w1"), ""),
+    ],
+)
+def test_the_first_master_takes_the_address_of_the_ssh_connections(first, other, address):
+    assert [step.address for step in plan.plan_growth([first, other], None, FILE) if step.action == "init"] == [address]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "state", "program", "remedy"),
+    [
+        ([bare("w1")], None, FILE, "name one with --masters"),
+        ([bare("m1"), joined("w1")], None, FILE, "none of these hosts is a master"),
+        ([joined("m1"), joined("w1", authorities=frozenset({b"x"}))], cluster(), FILE, "w1 belongs to another cluster"),
+        ([joined("m1"), bare("m2"), bare("m3")], cluster("m1 m2? m3?", leader=""), FILE, "has no quorum"),
+        ([bare("m1"), bare("m2", host_name="m1")], None, FILE, "m1 and m2 are both called m1"),
+        ([bare("m1", host_name="my_host")], None, FILE, "'my_host' cannot be the name of m1"),
+        ([bare("m1", has_systemd=False)], None, FILE, "systemd does not run on m1"),
+        ([joined("m1", has_run_up=True)], None, FILE, "by `orchestr8 up`"),
+        ([bare("m1", architecture="aarch64")], None, FILE, "m1 is aarch64"),
+        ([bare("m1")], None, None, "name that with --program"),
+        ([joined("m1"), bare("w2")], cluster(version="0.1.0"), FILE, "the masters run 0.1.0"),
+        ([joined("m1"), bare("w2", host_name="w1")], cluster(nodes="w1?"), FILE, "a worker w1 at 10.0.0.4"),
+        ([joined("m1"), bare("w2", "master", host_name="m3")], cluster("m1 m2 m3?"), FILE, "a master m3 at 10.0.0.3"),
+        ([joined("m1"), joined("m3")], cluster("m1 m2"), FILE, "m3 was removed as a master"),
+        ([bare("m1", wanted=WantedHost(Login("m1"), ("master",), "", "10.1.1.1"))], None, FILE, "no address 10.1.1.1"),
+    ],
+)
+def test_what_stands_in_the_way_is_refused(hosts, state, program, remedy):
+    with pytest.raises(Conflict, match=remedy):
+        plan.plan_growth(hosts, state, program)
+
+
+def test_hosts_are_of_one_cluster_while_its_ca_changes():
+    hosts = [joined("m1", authorities=OURS | {b"next"}), joined("w1")]
+    assert plan.plan_growth(hosts, cluster("m1"), FILE) == []
+
+
+def test_what_the_file_does_not_name_is_listed_and_stays():
+    assert plan.unlisted([joined("m1"), joined("m2"), joined("m3")], cluster(nodes="m3 w1")) == ["node m3", "node w1"]
+
+
+@pytest.mark.parametrize(("leader", "order"), [("m1", "m2 m3 m1 w1"), ("m2", "m1 m3 m2 w1")])
+def test_hosts_of_a_virtual_environment_are_upgraded_by_ssh_with_the_leader_last(leader, order):
+    hosts = all_joined(file_version="")
+    steps = plan.plan_upgrade([hosts[3], *hosts[:3]], cluster(leader=leader, version="0.1.0"), FILE)
+    assert said(steps) == ["back up m1", *(f"replace {name}" for name in order.split())]
+
+
+def test_a_host_that_has_the_file_and_still_runs_its_old_version_is_restarted():
+    state = cluster()
+    state.nodes["w1"] = SeenMember(ADDRESSES["w1"], "0.1.0")
+    assert said(plan.plan_upgrade(all_joined(), state, FILE)) == ["back up m1", "replace w1"]
+
+
+def test_hosts_that_run_the_file_upgrade_themselves():
+    assert said(plan.plan_upgrade(all_joined(file_version="0.1.5"), cluster(version="0.1.5"), FILE)) == ["upgrade m1"]
+    assert plan.plan_upgrade(all_joined(), cluster(), FILE) == []
+
+
+@pytest.mark.parametrize(
+    ("hosts", "state", "changes", "remedy"),
+    [
+        (all_joined(file_version=""), cluster("m1 m2 m3?", version="0.1.0"), {}, "master m3 is not there"),
+        (all_joined(file_version="")[1:], cluster(version="0.1.0"), {}, "master m1 is not among the hosts"),
+        (all_joined(file_version=""), cluster(version="0.1.0"), {"upgrades_from": "0.1.5"}, "needs 0.1.5 or newer"),
+        (all_joined(file_version=""), cluster(version="0.3"), {}, "newer than the file's"),
+        (all_joined(file_version="", running=False), cluster(version="0.1.0"), {}, "its worker does not run on w1"),
+    ],
+)
+def test_an_upgrade_that_is_unsafe_is_refused(hosts, state, changes, remedy):
+    with pytest.raises(Conflict, match=remedy):
+        plan.plan_upgrade(hosts, state, msgspec.structs.replace(FILE, **changes))
+
+
+def test_masters_are_destroyed_last_and_never_those_of_two_clusters():
+    assert said(plan.plan_destruction([joined("m1"), joined("w1"), bare("w2")])) == [
+        "uninstall w1",
+        "uninstall m1 master",
+    ]
+    with pytest.raises(Conflict, match="another cluster"):
+        plan.plan_destruction([joined("m1"), joined("m2", authorities=frozenset({b"x"}))])
+
+
+def test_hosts_are_found_once_each_at_their_addresses_and_must_be_members():
+    master = joined("m1", wanted=WantedHost(Login("gate", "admin", 2222)))
+    found = plan.other_hosts(master, cluster(nodes="m1 m3 w1"))
+    assert sorted(str(each.login) for each in found) == ["admin@10.0.0.2", "admin@10.0.0.3", "admin@10.0.0.4"]
+    with pytest.raises(Conflict, match="w1 is not the host that the cluster knows"):
+        plan.refuse_strangers([master, bare("w1", has_program=True)])

@@ -1,0 +1,55 @@
+"""When `master init` and `join` start a role, and when a master that has started counts as ready."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.host import installation, roles, units
+from orchestr8.release import tree
+
+
+@pytest.mark.parametrize(
+    ("asked", "from_file", "systemd", "own_places", "starts"),
+    [
+        (None, True, True, False, True),
+        (None, False, True, False, False),
+        (None, True, False, False, False),
+        (None, True, True, True, False),
+        (False, True, True, False, False),
+        (True, False, True, True, True),
+    ],
+)
+def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, systemd, own_places, starts):
+    monkeypatch.setattr(tree, "running_tree", lambda: Path("/tree") if from_file else None)
+    monkeypatch.setattr(units, "systemd_runs", lambda: systemd)
+    assert installation.will_start(asked, has_own_places=own_places) is starts
+
+
+def test_a_start_without_systemd_is_refused(monkeypatch):
+    monkeypatch.setattr(units, "systemd_runs", lambda: False)
+    with pytest.raises(Failure, match="systemd does not run"):
+        installation.will_start(True, has_own_places=False)
+
+
+@pytest.mark.parametrize(
+    ("own_role", "connected", "quorum", "must_vote", "awaited"),
+    [
+        ("voter", "m1 m2", True, True, ""),
+        ("voter", "m2", False, True, ""),
+        ("voter", "m1 m2", False, True, "the masters choose a leader"),
+        ("learner", "m1 m2 m3", True, True, "master m2 catches up"),
+        ("learner", "m1 m2 m3", True, False, ""),
+        ("learner", "m2", False, False, "master m2 catches up"),
+    ],
+)
+def test_a_new_master_waits_for_nothing_that_only_absent_ones_can_bring(
+    own_role, connected, quorum, must_vote, awaited
+):
+    masters = [
+        {"name": name, "role": own_role if name == "m2" else "voter", "connected": name in connected}
+        for name in ("m1", "m2", "m3")
+    ]
+    assert roles.awaited_of_new_master("m2", {"masters": masters, "quorum": quorum}, must_vote=must_vote) == awaited
