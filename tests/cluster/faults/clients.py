@@ -29,7 +29,7 @@ from tests.simulation.checkers.history import Call, Op, dump
 WRITERS = 8
 REGISTERS = 6
 ANSWER_SECONDS = 3.0
-_PACE_SECONDS = 0.04  # between two calls of a writer: bounds what a run leaves behind, not what masters can do
+_PACE_SECONDS = 0.07  # from one call's start to the next: some 90 writes a second, also where answers take a while
 _AFTER_FAILURE_SECONDS = 0.05
 _LOOK_SECONDS = 0.1
 _STATUS = "/orchestr8/v1/status"
@@ -87,9 +87,11 @@ class Writer(threading.Thread):
         self._connection: http.client.HTTPSConnection | None = None
 
     def run(self) -> None:
+        due = time.monotonic() + self._random.uniform(0, _PACE_SECONDS)
         for number in itertools.count():
-            if self._stop_asked.wait(_PACE_SECONDS):
+            if self._stop_asked.wait(max(0, due - time.monotonic())):
                 return
+            due = time.monotonic() + _PACE_SECONDS
             value = f"{self._name}-{number}"
             register = f"register-{self._random.randrange(REGISTERS)}"
             match number % 5:

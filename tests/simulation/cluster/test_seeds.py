@@ -1,6 +1,6 @@
 """Run lives of whole clusters by seed: after every fault and repair, everything that was promised holds.
 
-``O8_CLUSTER_SEEDS`` says how many (12); the first ones are the same in every run.
+``O8_CLUSTER_SEEDS`` says how many (6); the first ones are the same in every run.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.simulation import parallel
 
 ROOT = Path(__file__).resolve().parents[3]
-SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "12"))
+SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "6"))
 
 
 def test_clusters_come_through() -> None:

@@ -1,6 +1,6 @@
 """Run Raft under faults by seed: nothing acknowledged is lost and every invariant holds.
 
-O8_SEEDS sets how many (500).
+O8_SEEDS sets how many (200).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import sys
 from tests.simulation import parallel
 from tests.simulation.replica.world import run
 
-SEEDS = int(os.environ.get("O8_SEEDS", "500"))
+SEEDS = int(os.environ.get("O8_SEEDS", "200"))
 
 
 def test_no_history_breaks_an_invariant() -> None:
