@@ -21,8 +21,9 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.evictions import DrainRules, PodRemoval, pods_to_remove, print_forecast
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.http import MERGE
+from orchestr8.cli.verbs.cert import revoke_name
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, OutcomeUnknown
+from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown
 
 TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
 _TRIES = 10
@@ -185,16 +186,27 @@ def _remove_master(cluster: Cluster, master: hosts.Document, ready_node: hosts.D
 
 
 def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: float) -> None:
-    """Stop the worker, which would register again, and delete its node."""
+    """Stop the worker, refuse its certificate and delete its node. One that is left with both would register again."""
     item = ResourceRef(cluster.find("nodes"), document["metadata"]["name"])
+    by_hand = "on its host: orchestr8 worker stop --shutdown"
+    runs_on = ""
     if document_is_ready(document):
-        hint = f"on its host: orchestr8 worker stop --shutdown; then again: orchestr8 node remove {item.name} --force"
         try:
             with contextlib.suppress(OutcomeUnknown):  # it may have stopped before it answered
                 hosts.ask_host(cluster, item.name, "stop-worker")
-        except Orchestr8Error as error:
-            raise Failure(f"node {item.name} is drained, but does not stop: {error.message}", hint, 4) from error
-        hosts.wait_while(lambda: "its worker stops" * document_is_ready(cluster.get(item)), timeout_seconds, hint)
+        except Conflict as error:
+            runs_on = f"the worker of {item.name} runs on ({error.message})"
+        else:
+            hosts.wait_while(
+                lambda: "its worker stops" * document_is_ready(cluster.get(item)), timeout_seconds, by_hand
+            )
+    try:
+        revoke_name(cluster, f"system:node:{item.name}")
+    except Conflict as error:
+        if runs_on:
+            raise Failure(runs_on, f"{by_hand}; then: orchestr8 node remove {item.name} --force", 4) from error
+        output.print_warnings([f"its certificate stays valid: {error.message}"])
+    output.print_warnings([f"{runs_on}; {by_hand}"] if runs_on else [])
     cluster.api.request("DELETE", cluster.path(item))
     click.echo(f"node {item.name} removed")
 
