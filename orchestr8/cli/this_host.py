@@ -47,11 +47,15 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     if os.geteuid():
         raise Failure("only root can check this host", "sudo orchestr8 doctor, or: orchestr8 doctor --all", DENIED)
     own, answers, probed = roles_here(), [], dict[tuple[str, int], PortOfHost]()
+    master = local_master_settings(None, None)
+    here = {master.master.name: config.own_rpc_address(master)} if "master" in own else {}
     for role in dict.fromkeys(roles or own or ("master", "worker")):
         if role == "master":
-            answer, targets = _as_master(local_master_settings(None, None), role in own, masters)
+            answer, targets = _as_master(master, role in own, masters)
         else:
-            answer, targets = _as_worker(config.load_worker().worker, role in own, masters)
+            answer, targets = _as_worker(
+                config.load_worker().worker, role in own, {**master.members, **masters, **here}
+            )
         answers.append(answer)
         probed = {(each.address, each.port): each for each in targets} | probed
     return answers, list(probed.values())

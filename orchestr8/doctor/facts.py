@@ -55,10 +55,12 @@ def _master(settings: MasterSection) -> MasterFacts:
 def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
     disks = (_disk(_nearest(folder)) for folder in (settings.data_dir, _IMAGES))
     swaps = (line.split()[0] for line in _text(Path("/proc/swaps")).splitlines()[1:])
+    api = _podman_api(settings) if running else None
     return WorkerFacts(
         cgroups=cgroups(),
-        podman_version=podman_version(),
-        podman_api=_podman_api(settings) if running else None,
+        # Under the worker's unit the program itself cannot run.
+        podman_version=api.version if api is not None and api.version else podman_version(),
+        podman_api=api,
         missing_tools=tuple(tool for tool in TOOLS if shutil.which(tool, path=_SBIN) is None),
         nft_version=_output("nft", "--version").partition(" v")[2].partition(" ")[0],
         nft_error=_nft_error(),
@@ -83,7 +85,11 @@ def podman_version() -> tuple[int, ...] | None:
     program = shutil.which("podman")
     if program is None:
         return None
-    match = re.search(r"version (\d+)\.(\d+)(?:\.(\d+))?", _output(program, "--version"))
+    return _version_behind("version ", _output(program, "--version"))
+
+
+def _version_behind(words: str, text: str) -> tuple[int, ...]:
+    match = re.search(rf"{words}(\d+)\.(\d+)(?:\.(\d+))?", text, re.IGNORECASE)
     return tuple(int(each) for each in match.groups() if each) if match is not None else ()
 
 
@@ -96,27 +102,28 @@ def resolv_conf() -> str:
 
 def _podman_api(settings: WorkerSection) -> PodmanApi:
     """Ask Podman's service. The unit gives the worker systemd's socket by a variable, which a command does not see."""
-    own = Path(settings.run_dir) / "podman.sock"
-    error = _ping(settings.podman_socket or str(own))
-    if error and not settings.podman_socket and Path("/etc/systemd/system/orchestr8-worker.service").exists():
-        return PodmanApi(socket=_SYSTEMD_PODMAN, of_systemd=True, error=_ping(_SYSTEMD_PODMAN))
-    path = settings.podman_socket or str(own)
-    return PodmanApi(socket=path, of_systemd=path == _SYSTEMD_PODMAN, error=error)
+    api = _ping(settings.podman_socket or f"{settings.run_dir}/podman.sock")
+    if api.error and not settings.podman_socket and Path("/etc/systemd/system/orchestr8-worker.service").exists():
+        return _ping(_SYSTEMD_PODMAN)
+    return api
 
 
-def _ping(path: str) -> str:
-    """Return why Podman's service does not answer at this socket, or ""."""
+def _ping(path: str) -> PodmanApi:
+    head, error = "", ""
     try:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(_ANSWER_SECONDS)
             connection.connect(path)
             connection.sendall(b"GET /_ping HTTP/1.0\r\n\r\n")
-            line = connection.recv(256).partition(b"\r\n")[0].decode(errors="replace")
+            head = connection.recv(_BLOCK_BYTES).decode(errors="replace")
     except TimeoutError:
-        return f"it is silent for {_ANSWER_SECONDS} s"
-    except OSError as error:
-        return error.strerror or str(error)
-    return "" if line.split()[1:2] == ["200"] else f"it answers {line!r}"
+        error = f"it is silent for {_ANSWER_SECONDS} s"
+    except OSError as failure:
+        error = failure.strerror or str(failure)
+    if not error and head.split()[1:2] != ["200"]:
+        error = f"it answers {head[:40]!r}"
+    version = _version_behind("Libpod-API-Version: ", head)
+    return PodmanApi(socket=path, of_systemd=path == _SYSTEMD_PODMAN, error=error, version=version)
 
 
 def _nft_error() -> str:

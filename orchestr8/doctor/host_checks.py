@@ -108,10 +108,9 @@ def daemon_check(role: str, name: str, is_running: bool) -> CheckResult:
     program = "master" if role == "master" else "worker"
     if is_running:
         return _result(program, "runs")
+    cause = f"master {name} does not run" if role == "master" else "its worker does not run"
     remedy = f"systemctl start orchestr8-{program}  # if it ends again: journalctl -u orchestr8-{program} -n 30"
-    return _result(
-        program, "stopped", _problem(role, name, "NotRunning", f"its {program} does not run", remedy, FAILURE)
-    )
+    return _result(program, "stopped", _problem(role, name, "NotRunning", cause, remedy, FAILURE))
 
 
 def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.datetime, now: dt.datetime) -> CheckResult:

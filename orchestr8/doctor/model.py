@@ -77,11 +77,12 @@ class CgroupFacts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PodmanApi(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes Podman's service. ``error``: why it does not answer, or ""."""
+    """Describes Podman's service. ``error``: why it does not answer, or "". ``version``: as it says itself."""
 
     socket: str
     of_systemd: bool
     error: str = ""
+    version: tuple[int, ...] = ()
 
 
 class MasterFacts(msgspec.Struct, frozen=True, kw_only=True):

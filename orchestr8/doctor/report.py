@@ -87,9 +87,11 @@ def _host(name: str, answers: Sequence[HostAnswer], ahead: dict[str, float], ske
         problems = (skew,) if skew is not None and name in skew.hosts else ()
         checks["clock skew"] = CheckResult("clock skew", f"{abs(pairs.clock_errors(ahead)[name]):.2f} s", problems)
     for check in (check for each in own if each.found is not None for check in each.found.checks):
-        first = checks.get(check.name, check)
+        first = checks.get(check.name, CheckResult(check.name, check.value))
         value = first.value if first.problems else check.value
-        checks[check.name] = CheckResult(check.name, value, tuple(dict.fromkeys(first.problems + check.problems)))
+        # A host speaks for itself: it cannot have a command of its choice typed on another one.
+        told = (msgspec.structs.replace(each, hosts=(name,)) for each in check.problems)
+        checks[check.name] = CheckResult(check.name, value, tuple(dict.fromkeys((*first.problems, *told))))
     return HostResults(
         name=name,
         roles=tuple(each.role for each in own),

@@ -94,6 +94,7 @@ def test_a_sound_cluster_has_no_failure_and_only_administrators_may_ask(cluster:
     rows = {line.partition("   ")[0]: line.partition("   ")[2].split() for line in done.stdout.splitlines()}
     assert rows["CHECK"] == ["m1", "m2", "m3", "w1", "w2"], done.stdout + done.stderr
     assert rows["podman API"] == ["-", "-", "-", "answers", "answers"]
+    assert rows["podman"][3] == cluster.workers[0].run(["podman", "--version"]).stdout.split()[-1]
     assert rows["tcp 6443"] == rows["tcp 7443"] == ["12", "of", "12", "open"]
     assert rows["tcp 10250"] == ["6", "of", "6", "open"]
     assert rows["MTU found"][:3] == ["2", "of", "2"]

@@ -22,6 +22,7 @@ from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, docto
 from orchestr8.errors import NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.problems import CLUSTER, FAILURE, Problem, shown
 from orchestr8.raft.membership.members import INVITED
+from orchestr8.terminal_text import sanitized
 
 _HOSTS_IN_A_TABLE = 5
 
@@ -42,7 +43,7 @@ Exit code: 0 all is well, 1 warnings, 11 failures.
     "roles",
     type=click.Choice(("master", "worker")),
     multiple=True,
-    help="Check this host for this role; default: those that it has, or both.",
+    help="Check only whether this host is fit for this role, and ask no cluster.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the checks and problems as JSON.")
 @with_cluster_opener
@@ -52,7 +53,10 @@ def doctor(choose: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...
         raise click.UsageError("--role is for this host alone: with --all each is checked for the roles that it has")
     with reporting_errors(), output.ProgressLine() as progress:
         progress.update("checking")
-        report = _of_all_hosts(choose) if all_hosts else _of_this_host(roles, *_status(choose))
+        if all_hosts:
+            report = _of_all_hosts(choose)
+        else:
+            report = _of_this_host(roles, [], {}) if roles else _of_this_host((), *_status(choose))
     if as_json:
         output.show_json(msgspec.json.decode(msgspec.json.encode(report)))
     else:
@@ -98,8 +102,8 @@ def _status(choose: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str
             status = cluster.api.get("/orchestr8/v1/status")
     except Unavailable as error:
         return [_unreachable(error)], {}
-    except (Orchestr8Error, click.ClickException, OSError):
-        click.echo("Only this host is checked: `orchestr8 status` has no cluster to tell of here.", err=True)
+    except (Orchestr8Error, click.ClickException, OSError) as error:
+        click.echo(sanitized(f"The problems of a cluster are left out: {getattr(error, 'message', error)}"), err=True)
         return [], {}
     masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
     if "problems" in status:
@@ -157,4 +161,4 @@ def _cell(check: CheckResult | None) -> str:
 
 def _found(results: Sequence[PairResult]) -> str:
     failed = [f"{each.source}->{each.target} {each.value}" for each in results if not each.passed]
-    return f"FAIL {listed(failed)}" if failed else listed(sorted({each.value for each in results}))
+    return listed(failed or sorted({each.value for each in results}))

@@ -46,6 +46,8 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
             load.wait_for_writes()
             load.fault_ends(f"three masters upgraded from {previous.BASELINE[:7]}, {back} put back")
         assert len(load.result.changes) <= 2, "only the restart of a leader changes it"
+        newer, older = next(name for name in NAMES if name != back), {back, *WORKERS}
+        until("doctor names the older hosts", lambda: _not_checked(cluster, newer), holds=lambda names: names == older)
         # A worker of the previous version gives no notice when it is started again: its node may be missed for a while.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
         _restart(cluster, back, "master", [sys.executable, "-c", _WITHOUT_WAY_BACK])
@@ -55,6 +57,12 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         )
         assert cluster.api.get("/api/v1/namespaces/default/secrets/old")["data"] == {"password": _ENCODED}
         assert "restored to" in _restore(cluster, *kept)
+
+
+def _not_checked(cluster: Cluster, master: str) -> set[str]:
+    """Return the hosts that `doctor --all` at this master names as too old to be checked."""
+    report = cluster.api.at(cluster.lab[master].ip).request("POST", "/orchestr8/v1/doctor", timeout_seconds=60)
+    return {each["hurts"].split()[1] for each in report["problems"] if "runs an older version" in each["cause"]}
 
 
 def _files_with_the_secret(cluster: Cluster, master: str) -> list[str]:

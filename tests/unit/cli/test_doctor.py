@@ -14,7 +14,7 @@ from tests.unit.cli import api_server
 from tests.unit.cli.conftest import write_kubeconfig
 
 DOCTOR, STATUS = ("POST", "/orchestr8/v1/doctor"), ("GET", "/orchestr8/v1/status")
-SLOW, OFF = slow_disk("m1", 0.2), no_forwarding("w1")
+SLOW, OFF = slow_disk("w1", 0.2), no_forwarding("w1")
 
 
 def answer(name, *problems):

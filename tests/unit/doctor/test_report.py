@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from orchestr8.doctor.host_checks import no_forwarding
 from orchestr8.doctor.model import CheckResult, Examination, OverlaySurvey, ProbedPath, ProbedPort
 from orchestr8.doctor.pairs import closed_port, large_packets_lost
 from orchestr8.doctor.ports import api_port, rpc_port
@@ -74,10 +75,16 @@ def test_what_the_status_remembers_gives_way_to_what_was_just_measured():
 
 
 def test_a_host_with_both_roles_is_one_column_that_shows_the_worse_of_a_check():
-    low = closed_port(PORTS[0], "dropped", ["m1"])
+    low = no_forwarding("h1")
     answers = [
         HostAnswer(role="master", name="h1", found=Examination(checks=(CheckResult("disk", "little", (low,)),))),
         HostAnswer(role="node", name="h1", found=Examination(checks=(CheckResult("disk", "much"),))),
     ]
     (host,) = doctor_report(answers, (), ()).hosts
     assert (host.roles, host.checks) == (("master", "node"), (CheckResult("disk", "little", (low,)),))
+
+
+def test_a_host_cannot_name_another_as_the_place_for_its_remedy():
+    found = Examination(checks=(CheckResult("disk", "little", (no_forwarding("m1"),)),))
+    (problem,) = doctor_report([HostAnswer(role="node", name="w1", found=found)], (), ()).problems
+    assert problem.hosts == ("w1",)
