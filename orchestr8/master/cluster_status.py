@@ -27,6 +27,7 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.certificates import certificate_problems
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
+from orchestr8.master.proxy_checks import ProxyChecks
 from orchestr8.master.scheduler import explain
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem
@@ -134,6 +135,7 @@ class ClusterStatus:
         self._encryption = encryption
         self._backups = backups
         self._keeper = keeper
+        self._proxies = ProxyChecks(nodes.workers)
 
     async def report(self) -> dict[str, Any]:
         """Return the whole status, JSON-able; what comes too late is left out."""
@@ -152,6 +154,7 @@ class ClusterStatus:
                 known, connected = store.members().members, store.status().connected
                 addresses = {name: known[name].address for name in connected if name in known}
                 measured += await self._api_ports.problems(addresses)
+        measured += await self._proxies.problems(store.view())
         now, further = self._clock.now(), {"encryption": encryption}
         if self._backups is not None:
             measured += backup_problems(self._backups.status, now)

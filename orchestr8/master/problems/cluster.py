@@ -15,17 +15,17 @@ from orchestr8.api.events import Event
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
-from orchestr8.master.controllers.ingress import routing
+from orchestr8.master.controllers.ingress import controller, routing
 from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of
-from orchestr8.problems import Problem
+from orchestr8.problems import CLUSTER, FAILURE, Problem
 from orchestr8.store.view import View
 
 _PATIENCE_SECONDS = 10  # what passes sooner belongs to every start
 _PROBE_SECONDS = 30
 _STEPS = 4  # from a pod to its ReplicaSet to its Deployment, and what a custom kind may add
 _KINDS = frozenset(
-    {"ClusterSettings", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"}
-)  # that ``rules.ingress_routes`` looks at
+    {"ClusterSettings", "ConfigMap", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"}
+)  # that the configuration of the proxies is made of
 
 
 def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
@@ -98,9 +98,17 @@ def ingress_problems(view: View) -> list[Problem]:
 
 
 def _unserved(view: View) -> list[Problem]:
-    if not settings.cluster_settings(view).spec.ingress.enabled:
+    ingress = settings.cluster_settings(view).spec.ingress
+    if not ingress.enabled:
         return []
-    return [
+    size_bytes, remedy = (
+        len(controller.config_text(view, ingress)),
+        "orchestr8 get ingresses -A  # use fewer certificates",
+    )
+    too_large = Problem(
+        reason="TooMuch", cause=controller.too_large_text(size_bytes), hurts=CLUSTER, remedy=remedy, severity=FAILURE
+    )
+    problems = [
         Problem(
             reason="NotServed",
             cause="; ".join(texts),
@@ -109,6 +117,7 @@ def _unserved(view: View) -> list[Problem]:
         )
         for name, texts in sorted(routing.ingress_routes(view).problems.items())
     ]
+    return [too_large, *problems] if size_bytes > controller.CONFIG_BYTES_MAX else problems
 
 
 def explain_pod(pod: Pod, problem: Problem | None, placing: str, now: dt.datetime) -> str:

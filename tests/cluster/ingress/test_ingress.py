@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import subprocess
+import sys
 from typing import Any
 
 import pytest
@@ -95,6 +97,28 @@ def test_certificates_are_chosen_by_the_servers_name(ingress_on: Cluster, kubect
     for worker in ingress_on.workers:
         for host in ("one.lab", "two.lab"):
             asked_until(worker.ip, host, "/healthz", trust=trust)
+
+
+def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Cluster, kubectl: Program) -> None:
+    def refusals() -> list[dict[str, Any]]:
+        return [each for each in ingress_on.status()["problems"] if each["reason"] == "ProxyRefusedConfiguration"]
+
+    w1 = ingress_on.lab["w1"]
+    until(
+        "no proxy serves HTTPS", lambda: w1.run(["ss", "-Hltn", "sport = :443"]).stdout, holds=lambda ports: not ports
+    )
+    holding = "import signal, socket; held = socket.create_server(('', 443)); print(flush=True); signal.pause()"
+    with w1.popen([sys.executable, "-c", holding], stdout=subprocess.PIPE) as other:
+        try:
+            assert other.stdout is not None and other.stdout.readline()
+            create_certificate(kubectl, "one", "one.lab")
+            kubectl("create", "ingress", "web", "--rule=one.lab/*=a:http,tls=one")
+            (problem,) = until("status tells", refusals, holds=bool, seconds=60)
+        finally:
+            other.kill()
+    assert problem["hurts"] == "node w1" and "443: bind: address already in use" in problem["cause"]
+    kubectl("create", "ingress", "more", "--rule=two.lab/*=a:http")
+    until("the next configuration is taken", refusals, holds=lambda found: not found, seconds=60)
 
 
 def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubectl: Program) -> None:

@@ -43,7 +43,9 @@ def config(wanted: IngressRoutes, settings: IngressSettings, challenges: Mapping
         tls = {"tls": {"certificates": {"load_pem": pairs}}}
     return {
         "admin": {"listen": ADMIN, "config": {"persist": False}},
-        "logging": {"logs": {"default": {"level": "WARN"}}},
+        "logging": {
+            "logs": {"default": {"level": "INFO"}}
+        },  # each reload, by which status knows that a refusal is over
         "apps": {"http": {"grace_period": _GRACE_SECONDS, "servers": servers}, **tls},
     }
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from orchestr8.api.cluster import settings as cluster_settings
+from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.config import ConfigMap, Secret
@@ -46,7 +47,7 @@ WATCHED_KINDS = (
 )
 _ALL = Key("Ingress", "", "")
 _RARE = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-_CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
+CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
@@ -59,12 +60,9 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if not settings.enabled:
         return Plan((*writes, *_cleared(view)))
     wanted = routing.ingress_routes(view)
-    challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
-    text = msgspec.json.encode(
-        caddy.config(wanted, settings, challenges.data if challenges is not None else {}), order="sorted"
-    )
+    text = config_text(view, settings)
     events: list[PlannedEvent] = []
-    if len(text) <= _CONFIG_BYTES_MAX:
+    if len(text) <= CONFIG_BYTES_MAX:
         written = _config(view, text)
         writes = [*written, *writes]  # first: a proxy does not start without it
         events += _told(view, wanted) if written else []
@@ -76,6 +74,13 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         if ingress.status != status:
             writes.append(UpdateStatus(msgspec.structs.replace(ingress, status=status)))
     return Plan((*_class(view), *writes), tuple(events))
+
+
+def config_text(view: View, settings: IngressSettings) -> bytes:
+    """Return the configuration that the proxies are to have."""
+    challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
+    answers = challenges.data if challenges is not None else {}
+    return msgspec.json.encode(caddy.config(routing.ingress_routes(view), settings, answers), order="sorted")
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -165,5 +170,9 @@ def _told(view: View, wanted: routing.IngressRoutes) -> list[PlannedEvent]:
 
 
 def _too_large(ingress: Ingress, size_bytes: int) -> PlannedEvent:
-    text = f"all Ingresses together need {size_bytes} bytes of configuration, {_CONFIG_BYTES_MAX} can be told to nodes"
-    return PlannedEvent(ingress, "Warning", "TooMuch", f"{text}: changes are not served any more")
+    return PlannedEvent(ingress, "Warning", "TooMuch", too_large_text(size_bytes))
+
+
+def too_large_text(size_bytes: int) -> str:
+    text = f"all Ingresses together need {size_bytes} bytes of configuration, {CONFIG_BYTES_MAX} can be told to nodes"
+    return f"{text}: changes are not served any more"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import datetime as dt
 from typing import Any
 
@@ -11,7 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from orchestr8.api import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
+from orchestr8.master.controllers.ingress import controller
 from orchestr8.master.problems.listing import state_problems
+from orchestr8.pki import ca, certificates
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines, problem_metrics
 from tests.unit.master.test_status import holding
 
@@ -21,7 +24,7 @@ QUOTA = "exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2
 
 
 def made(kind: str, name: str = "web", metadata: dict[str, Any] | None = None, **parts: Any) -> Object:
-    place = {} if kind in ("Node", "LoadedImage") else {"namespace": "shop"}
+    place = {} if kind in ("Node", "LoadedImage", "ClusterSettings") else {"namespace": "shop"}
     head = {"name": name, "uid": f"uid-{name}", "creationTimestamp": EARLIER, **place, **(metadata or {})}
     return codec.from_builtins(kind, {"metadata": head, **parts})
 
@@ -124,6 +127,33 @@ def test_a_problem_is_told_with_whom_it_hurts_since_when_and_the_remedy(objects:
 )
 def test_what_has_passed_or_is_as_it_should_be_is_none(objects: list[Object]) -> None:
     assert lines(*objects) == []
+
+
+def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    switched_on = made("ClusterSettings", "cluster", spec={"ingress": {"enabled": True}})
+    assert lines(switched_on) == []
+    monkeypatch.setattr(controller, "CONFIG_BYTES_MAX", 100)
+    (found,) = lines(switched_on)
+    assert "100 can be told to nodes: changes are not served any more" in found
+
+
+@pytest.mark.parametrize(
+    ("age_days", "told"), [(70, []), (80, ["ends on 2026-12-04"]), (91, ["has ended on 2026-11-23"])]
+)
+def test_the_certificate_of_an_ingress_is_told_before_it_ends(age_days: int, told: list[str]) -> None:
+    key, issued = ca.new_key(), NOW - dt.timedelta(days=age_days)
+    chain = certificates.issue(ca.create(issued), key.public_key(), certificates.master("web", ["a.lab"]), issued)
+    data = {"tls.crt": base64.b64encode(chain).decode(), "tls.key": base64.b64encode(ca.key_to_pem(key)).decode()}
+    found = lines(
+        made("ClusterSettings", "cluster", spec={"ingress": {"enabled": True}}),
+        made("Secret", "tls", data=data),
+        made("Ingress", spec={"tls": [{"hosts": ["a.lab"], "secretName": "tls"}]}),
+    )
+    assert len(found) == len(told)
+    assert all(
+        line.startswith(f"secret shop/tls: its certificate for Ingresses {words}")
+        for line, words in zip(found, told, strict=True)
+    )
 
 
 def test_a_silent_node_hurts_the_pods_that_run_on_it() -> None:
