@@ -5,12 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Callable, Iterable
 
-from orchestr8.master.problems import cluster, nodes, proxies, workloads
+from orchestr8.master.problems import cluster, nodes, proxies, upgrade, workloads
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
 # In the order in which they are shown: a cause before what follows from it.
 _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
+    upgrade.upgrade_problems,
     nodes.node_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
