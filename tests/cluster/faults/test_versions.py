@@ -10,7 +10,9 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from tests.cluster.api import until
+import pytest
+
+from tests.cluster.api import Refused, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.faults import previous
 from tests.cluster.faults.load import under_load
@@ -50,6 +52,12 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         until("doctor names the older hosts", lambda: _not_checked(cluster, newer), holds=lambda names: names == older)
         # A worker of the previous version gives no notice when it is started again: its node may be missed for a while.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
+        upgraded = next(name for name in NAMES if name != back)
+        for path, body in (("rotate", {}), ("revoke", {"name": "jo"})):
+            with pytest.raises(Refused, match=f"older version: upgrade {back}$"):
+                cluster.api.at(cluster.lab[upgraded].ip).request(
+                    "POST", f"/orchestr8/v1/certificates/{path}", body, timeout_seconds=30
+                )
         _restart(cluster, back, "master", [sys.executable, "-c", _WITHOUT_WAY_BACK])
         cluster.wait_nodes()
         until(
