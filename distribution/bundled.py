@@ -44,7 +44,7 @@ DEBIAN_PACKAGES = {
 # Parts of the standard library that nothing imports, or that would need more libraries.
 _UNUSED = (
     *("test/*", "pydoc_data/*", "turtle.py", "venv/*", "distutils/*", "curses/*", "dbm/*", "sqlite3/*"),
-    *("sitecustomize.py", "EXTERNALLY-MANAGED", "lib-dynload/_codecs_*", "lib-dynload/*test*", "lib-dynload/*xx*"),
+    *("sitecustomize.py", "EXTERNALLY-MANAGED", "lib-dynload/*test*", "lib-dynload/*xx*"),
     *(f"lib-dynload/{name}.*" for name in ("_crypt", "_curses", "_curses_panel", "_dbm", "_sqlite3", "_uuid")),
     *(f"lib-dynload/{name}.*" for name in ("nis", "ossaudiodev", "readline")),
 )

@@ -39,19 +39,25 @@ class Tarball(NamedTuple):
 
 def pack_part(files: Mapping[str, Entry]) -> Tarball:
     """Return a part of an archive. The same files give the same bytes."""
+    blocks: list[bytes] = []
+    for name, entry in sorted(files.items()):
+        member = tarfile.TarInfo(name)
+        member.size, member.mode = len(entry.content), _mode(entry.executable)
+        blocks += (member.tobuf(tarfile.GNU_FORMAT), entry.content, bytes(-member.size % tarfile.BLOCKSIZE))
+    return Tarball(compressed(b"".join(blocks)), sum(len(entry.content) for entry in files.values()))
+
+
+def compressed(content: bytes) -> bytes:
+    """Return one gzip member. The header that ``gzip.compress`` writes differs between versions of Python."""
     out = io.BytesIO()
     with gzip.GzipFile(fileobj=out, mode="wb", compresslevel=_LEVEL, mtime=0) as packed:
-        for name, entry in sorted(files.items()):
-            member = tarfile.TarInfo(name)
-            member.size, member.mode = len(entry.content), _mode(entry.executable)
-            packed.write(member.tobuf(tarfile.GNU_FORMAT))
-            packed.write(entry.content + bytes(-member.size % tarfile.BLOCKSIZE))
-    return Tarball(out.getvalue(), sum(len(entry.content) for entry in files.values()))
+        packed.write(content)
+    return out.getvalue()
 
 
 def join_parts(parts: Iterable[Tarball]) -> Tarball:
     """Return the whole archive of these parts, of which no two may hold the same name."""
-    whole = [*parts, Tarball(gzip.compress(_END, mtime=0), 0)]
+    whole = [*parts, Tarball(compressed(_END), 0)]
     return Tarball(b"".join(part.content for part in whole), sum(part.tree_bytes for part in whole))
 
 

@@ -5,6 +5,10 @@ o8_fail() {
   exit 1
 }
 
+o8_is_there() {
+  [ -O "$o8_tree" ] && [ ! -L "$o8_tree" ] && [ -x "$o8_tree/bin/orchestr8" ]
+}
+
 o8_unpack() {
   [ "$(uname -sm)" = "Linux @ARCHITECTURE@" ] ||
     o8_fail "this file is for Linux @ARCHITECTURE@, and the host is $(uname -sm)" "take the file for this host"
@@ -24,8 +28,8 @@ o8_unpack() {
   [ -x "$o8_new/bin/orchestr8" ] || o8_fail "programs in $o8_cache may not be run (noexec)" "$o8_elsewhere"
   sync -f "$o8_new" 2>/dev/null
   # Of two first runs at the same time one gets there first, and both use its tree.
-  mv -T "$o8_new" "$o8_tree" 2>/dev/null || [ -x "$o8_tree/bin/orchestr8" ] ||
-    o8_fail "$o8_tree is damaged" "remove it"
+  mv -T "$o8_new" "$o8_tree" 2>/dev/null || o8_is_there ||
+    o8_fail "$o8_tree is damaged, or somebody else's" "remove it"
   touch "$o8_tree"
   cd "$o8_cache" && ls -t | grep '^[0-9].*-[0-9a-f]\{12\}$' | tail -n +4 | while read -r o8_old; do rm -rf "./$o8_old"; done
 }
@@ -35,12 +39,12 @@ o8_cache=
 # Root owns /var/cache. A folder of somebody else's is passed over, such as the home that `sudo -E` leaves set.
 for o8_base in "${XDG_CACHE_HOME-}" /var/cache "${HOME:+$HOME/.cache}"; do
   case $o8_base in /*) ;; *) continue ;; esac
-  [ -e "$o8_base" ] || { [ -O "${o8_base%/*}/" ] && mkdir -m 700 "$o8_base" 2>/dev/null; }
+  [ -e "$o8_base" ] || [ "$o8_base" = /var/cache ] || { [ -O "${o8_base%/*}/" ] && mkdir -m 700 "$o8_base" 2>/dev/null; }
   [ -O "$o8_base" ] || continue
   [ -e "$o8_base/orchestr8" ] || mkdir -m 700 "$o8_base/orchestr8" 2>/dev/null
   [ -O "$o8_base/orchestr8" ] && [ ! -L "$o8_base/orchestr8" ] && o8_cache=$o8_base/orchestr8 && break
 done
 [ -n "$o8_cache" ] || o8_fail "there is no cache of your own to unpack orchestr8 @VERSION@ into" "$o8_elsewhere"
 o8_tree=$o8_cache/@NAME@
-[ -x "$o8_tree/bin/orchestr8" ] || (chmod 700 "$o8_cache"; o8_unpack) || exit
+o8_is_there || (chmod 700 "$o8_cache"; o8_unpack) || exit
 exec "$o8_tree/bin/orchestr8" "$@"

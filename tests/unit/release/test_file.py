@@ -100,6 +100,12 @@ def test_an_odd_archive_is_refused_and_writes_nothing_outside(tmp_path, packed, 
     assert all(path.stat().st_size == 0 and not path.is_symlink() for path in folder.iterdir())
 
 
+def test_nothing_in_an_archive_tells_when_or_by_which_python_it_was_packed():
+    head = bytes.fromhex("1f8b 0800 00000000 00ff")  # no name, no time, no operating system
+    part = pack_part({"a": Entry(b"b")})
+    assert join_parts([part]).content.split(head)[0::2] == [b"", archive.compressed(bytes(1024))[len(head) :]]
+
+
 def test_no_file_gets_more_rights_than_to_be_read_and_run(tmp_path):
     archive.unpack(_archive_of(("a", tarfile.REGTYPE)), tmp_path)
     assert (tmp_path / "a").stat().st_mode & 0o7777 == 0o755

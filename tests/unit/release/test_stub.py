@@ -44,6 +44,15 @@ def test_it_unpacks_once_and_passes_its_words_on(run, tmp_path):
     assert run(release).returncode == 7
 
 
+def test_a_tree_that_it_has_not_put_there_is_not_run(run, tmp_path):
+    release = small_release(tmp_path / "release", "0.2.0")
+    run(release)
+    (tree,) = (tmp_path / "a cache/orchestr8").iterdir()
+    tree.symlink_to(tree.rename(tmp_path / "elsewhere"))
+    done = run(release)
+    assert (done.returncode, done.stdout) == (1, "") and "somebody else's" in done.stderr
+
+
 def test_the_cache_keeps_three_versions(run, tmp_path):
     for minor in range(2, 6):
         assert run(small_release(tmp_path / "release", f"0.{minor}")).returncode == 0
