@@ -4,6 +4,9 @@
 #   make test        every test;  make check  ruff, mypy, import-linter, dead names;  make bench  figures as JSON
 #   make bench-node  what one node does and costs; make bench-api  requests and watches of the HTTPS API;
 #   make bench-store the replicated store beside etcd (QUICK=1: one short round; ONLY=PART,...: some parts)
+#   make bench-release  the start of a command from the one file, beside that from a virtual environment
+#   make dist        the one file, .deb, wheel, checksums, signature and list of contents, into dist/
+#                    (ARCH=aarch64; SIGNING_KEY=FILE: see docs/reference/release.md)
 #   make conformance docs/reference/conformance.md, by the tests that it names (ONLY=PATH: by some of them)
 SHELL := /bin/bash
 # Debian's own interpreter first: it is built with profile and link-time optimisation, and takes a fifth less time.
@@ -18,7 +21,7 @@ TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fs
                  zstd zsh fish bash-completion mandoc man-db
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: demo demo-down test check bench bench-api bench-node bench-store kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -36,6 +39,10 @@ check: venv
 	$(BIN)/lint-imports
 	$(BIN)/python -m tests.dead_names
 
+dist: venv
+	@.ci/packages zstd
+	$(BIN)/python -m distribution $(if $(ARCH),--architecture=$(ARCH)) $(if $(SIGNING_KEY),--signing-key='$(SIGNING_KEY)')
+
 BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
@@ -45,6 +52,10 @@ bench: venv packages bench-packages
 
 bench-node: venv packages bench-packages
 	$(BIN)/python -m tests.bench.node $(BENCH_OPTIONS)
+
+bench-release: venv packages
+	@.ci/packages zstd
+	$(BIN)/python -m tests.bench.release $(if $(QUICK),--quick)
 
 bench-store: venv store-bench-packages
 	$(BIN)/python -m tests.bench.store $(BENCH_OPTIONS)

@@ -11,7 +11,7 @@ from pathlib import Path
 from distribution.workshop import sha256
 from orchestr8.release.keys import SigningKey
 
-DEFAULT_KEY = Path("~/.config/orchestr8/signing-key.pem")
+DEFAULT_KEY = Path("~/.config/orchestr8/private-signing-key.pem")
 
 
 def read_or_make(path: Path) -> SigningKey:

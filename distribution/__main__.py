@@ -1,0 +1,64 @@
+"""Build everything that is released into one folder: ``python -m distribution``, which `make dist` runs."""
+
+from __future__ import annotations
+
+import datetime as dt
+import shutil
+import tempfile
+from pathlib import Path
+
+import click
+
+from distribution import contents, deb, downloads, one_file, signing
+from distribution.workshop import SOURCE, BuildError, Cache
+from orchestr8 import build_info
+from orchestr8.errors import Orchestr8Error
+from orchestr8.release import file
+from orchestr8.release.keys import SigningKey, key_id
+from orchestr8.release.manifest import own_architecture
+
+_CACHE = SOURCE / ".tmp" / "dist"
+_PATH = click.Path(path_type=Path)
+_PRODUCTS = ("orchestr8", "orchestr8_*.deb", "orchestr8-*.whl", "contents.cdx.json", "SHA256SUMS*", "signing-key.pem")
+
+
+@click.command()
+@click.option("--architecture", type=click.Choice(list(downloads.DEBIAN_ARCHITECTURES)), default=own_architecture())
+@click.option("--signing-key", type=_PATH, help=f"Ed25519 key in PEM form; default: {signing.DEFAULT_KEY}, made once.")
+@click.option("--output", type=_PATH, help="Folder; default: dist, and for another architecture a folder in it.")
+@click.option("--downloads", "kept", type=_PATH, help="Use the packages in this cache rather than Debian's newest.")
+def main(architecture: str, signing_key: Path | None, output: Path | None, kept: Path | None) -> None:
+    """Build the one file, the .deb, the wheel, the list of contents, their checksums and its signature."""
+    output = output or SOURCE / "dist" / ("" if architecture == own_architecture() else architecture)
+    cache = Cache((kept or _CACHE / "downloads").absolute(), _CACHE / "results", refresh=kept is None)
+    key_file = (signing_key or signing.DEFAULT_KEY).expanduser()
+    try:
+        key = SigningKey.read(key_file) if signing_key else signing.read_or_make(key_file)
+        with tempfile.TemporaryDirectory() as name:
+            _build(Path(name), cache, architecture, key)
+            output.mkdir(parents=True, exist_ok=True)
+            for earlier in (path for pattern in _PRODUCTS for path in output.glob(pattern)):
+                if earlier.absolute() != key_file.absolute():
+                    earlier.unlink()
+            for path in sorted(Path(name).iterdir()):
+                click.echo(f"{path.stat().st_size:>12,}  {shutil.move(path, output)}")
+    except (BuildError, Orchestr8Error, OSError) as error:
+        raise click.ClickException(str(error)) from error
+    click.echo(f"signed with {key_file} ({key_id(key.public_key())}): keep it, hosts take upgrades of this key only")
+
+
+def _build(folder: Path, cache: Cache, architecture: str, key: SigningKey) -> None:
+    wheel = one_file.build_wheel(folder)
+    version, commit = one_file.version_of(wheel)
+    click.echo(f"building {version} for {architecture}; a minute, the first time")
+    parts = one_file.build_parts(cache, wheel, architecture)
+    naming = one_file.naming_files(version, commit, key)
+    one_file.write(folder / "orchestr8", parts, naming, key, version=version, commit=commit)
+    release = file.load(folder / "orchestr8", [key.public_key()])
+    deb.write(folder, release, int(dt.datetime.fromisoformat(build_info.date(version)).timestamp()))
+    (folder / "contents.cdx.json").write_text(contents.cyclonedx(release, parts.components))
+    signing.write_checksums(folder, list(folder.iterdir()), key)
+
+
+if __name__ == "__main__":
+    main(prog_name="python -m distribution")

@@ -1,0 +1,90 @@
+"""Make the .deb: the tree in /usr/lib/orchestr8, the command, manual pages and completion.
+
+It has no units and no scripts. `orchestr8 install` copies the tree to the host's versions like any other release, so
+apt never changes the code under a running master or worker.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import tempfile
+from pathlib import Path
+
+from distribution.bundled import LICENSES
+from distribution.downloads import DEBIAN_ARCHITECTURES
+from distribution.workshop import run
+from orchestr8.cli import terminal_files
+from orchestr8.cli.main import main
+from orchestr8.doctor.model import PACKAGES
+from orchestr8.release import tree
+from orchestr8.release.archive import compressed
+from orchestr8.release.file import Release
+from orchestr8.release.versions import make_open_folder
+
+_TREE = "usr/lib/orchestr8"
+_CONTROL = """\
+Package: orchestr8
+Version: {version}
+Architecture: {architecture}
+Maintainer: orchestr8 project <orchestr8@localhost>
+Installed-Size: {size_kib}
+Depends: {depends}
+Recommends: bash-completion, man-db
+Suggests: caddy, openssh-client
+Section: admin
+Priority: optional
+Description: turns Linux hosts into a cluster that runs pods through Podman
+ Master, worker and command line of a Kubernetes-compatible orchestrator, with
+ kubectl. Installing it starts nothing: see orchestr8(1).
+"""
+_COPYRIGHT = f"""\
+orchestr8 is under the Apache License 2.0: /usr/share/common-licenses/Apache-2.0.
+The licences of what it bundles are in /{_TREE}/{LICENSES}.
+"""
+
+
+def write(folder: Path, release: Release, built_at: int) -> Path:
+    """Write the package into the folder. ``built_at``, in seconds since 1970, becomes the time of every file."""
+    version, architecture = release.manifest.version, DEBIAN_ARCHITECTURES[release.manifest.architecture]
+    package = folder / f"orchestr8_{version}_{architecture}.deb"
+    with tempfile.TemporaryDirectory() as name:
+        root = Path(name, "root")
+        make_open_folder(root / _TREE)
+        release.unpack(root / _TREE)
+        make_open_folder(root / "usr/bin")
+        (root / "usr/bin/orchestr8").symlink_to(f"../lib/orchestr8/{tree.COMMAND}")
+        for path, content in _shared_files().items():
+            _write(root / "usr/share" / path, content)
+        files = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
+        sums = (f"{hashlib.md5(path.read_bytes()).hexdigest()}  {path.relative_to(root)}\n" for path in files)
+        _write(root / "DEBIAN/md5sums", "".join(sums).encode())
+        control = _CONTROL.format(
+            version=version,
+            architecture=architecture,
+            size_kib=sum(path.stat().st_size // 1024 + 1 for path in files),
+            depends=", ".join(sorted({each for packages in PACKAGES.values() for each in packages})),
+        )
+        _write(root / "DEBIAN/control", control.encode())
+        for each in (root, *root.rglob("*")):
+            os.utime(each, (built_at, built_at), follow_symlinks=False)
+        build = ["dpkg-deb", "--root-owner-group", "-Zzstd", "-z3", "--build"]
+        run(*build, root, package, environment={"SOURCE_DATE_EPOCH": str(built_at)})
+    return package
+
+
+def _shared_files() -> dict[str, bytes]:
+    """Return the files below /usr/share, where and as Debian wants them."""
+    files = {"doc/orchestr8/copyright": _COPYRIGHT.encode()}
+    for path, text in terminal_files.contents(main).items():
+        if path.startswith(terminal_files.PAGES):
+            files[f"{path}.gz"] = compressed(text.encode())
+        else:
+            files[path.replace("site-functions", "vendor-completions")] = text.encode()
+    return files
+
+
+def _write(path: Path, content: bytes) -> None:
+    make_open_folder(path.parent)
+    path.write_bytes(content)
+    path.chmod(0o644)

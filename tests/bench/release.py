@@ -1,0 +1,86 @@
+"""``python -m tests.bench.release [--quick]``: what a command costs from the one file, beside a virtual environment.
+
+The environment is a user's: this Python, the wheel and constraints.txt. All ways take turns, and the processor time of
+a whole command is counted, with the shells before it. `get pods` asks a small server in this process.
+"""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from distribution import one_file
+from orchestr8.release import file
+from orchestr8.release.versions import Versions
+from tests.bench import machine
+from tests.bench.figures import Figure, Series
+from tests.bench.run import Run
+from tests.install import dist
+from tests.unit.cli import api_server
+from tests.unit.cli.conftest import write_kubeconfig
+
+_TARGET = 1.1  # times the virtual environment's
+_COMMANDS = ("--version", "get pods", "master --help")
+_PEER = "virtual environment"
+
+
+def measure(folder: Path, rounds: int) -> list[Figure]:
+    versions = Versions(folder / "lib", folder / "bin/orchestr8")
+    versions.place(file.load(dist.built(), [dist.key().public_key()]))
+    versions.switch(dist.version())
+    ways = {_PEER: _virtual_environment(folder), "installed": versions.command, "not installed": dist.built()}
+    api = api_server.ApiServer()
+    for number in range(20):
+        api.put(f"/api/v1/namespaces/default/pods/web-{number}", {"kind": "Pod", "metadata": {"name": f"web-{number}"}})
+    figures = []
+    with api_server.serving(api) as address:
+        environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder), "XDG_CACHE_HOME": str(folder / "cache")}
+        environment["KUBECONFIG"] = str(write_kubeconfig(folder / "config", [address]))
+        first = _processor_ms([dist.built(), "--version"], environment)
+        for command in _COMMANDS:
+            turns = [
+                {way: _processor_ms([program, *command.split()], environment) for way, program in ways.items()}
+                for _ in range(1 + rounds)
+            ][1:]  # the first fills caches
+            peer = Series(_PEER, [turn[_PEER] for turn in turns])
+            for way in ("installed", "not installed"):
+                name = f"`orchestr8 {command}`, the file {way}: processor time"
+                target = _TARGET * statistics.median(peer.values)
+                figures.append(Figure(name, "ms", [turn[way] for turn in turns], target, peer=peer))
+    return [*figures, Figure("the first run of the file, which unpacks it: processor time", "s", [first / 1000])]
+
+
+def _virtual_environment(folder: Path) -> Path:
+    subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
+    wheel = one_file.build_wheel(folder / "wheel")
+    subprocess.run(
+        [folder / "venv/bin/pip", "install", "-q", "-c", machine.ROOT / "constraints.txt", wheel], check=True
+    )
+    return folder / "venv/bin/orchestr8"
+
+
+def _processor_ms(command: list[str | Path], environment: dict[str, str]) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return 1000 * (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.release", description=__doc__)
+    parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-release.json")
+    parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
+    options = parser.parse_args()
+    run = Run("tests.bench.release", ["start"])
+    with tempfile.TemporaryDirectory() as folder:
+        run.part("start", lambda: measure(Path(folder), 3 if options.quick else 41))
+    return run.finish(options.output)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

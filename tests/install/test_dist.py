@@ -1,0 +1,150 @@
+"""What `make dist` builds: checked with the tools of others, built twice, and run on hosts with next to nothing."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+import pytest
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+from license_expression import get_spdx_licensing
+from packageurl import PackageURL
+
+from distribution.workshop import SOURCE
+from orchestr8.release import file
+from tests.install import debian, dist
+from tests.install.machine import machines
+
+AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
+# $0 is the root, which is not changed; $1 a folder that is seen in it as /mnt; $2 the line. There is no network.
+ENTER = """\
+ip link set lo up
+mount -t overlay overlay -o "lowerdir=$1/above:$0" "$1/root"
+cd "$1/root"; mount -t proc proc proc; mount --rbind /dev dev; mount -t tmpfs -o mode=755 cache var/cache
+mount --bind "$1/given" mnt
+exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . /bin/sh -ec "$2"
+"""
+
+
+def output(*command: str | Path, **options) -> str:
+    done = subprocess.run(command, capture_output=True, text=True, timeout=1800, **options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def build(source: Path, folder: Path, **options) -> Path:
+    dist.key()
+    chosen = [f"--output={folder}", f"--signing-key={dist.KEY_FILE}", f"--downloads={dist.CACHE.downloads}"]
+    output(sys.executable, "-m", "distribution", *chosen, cwd=source, **options)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build(SOURCE, tmp_path_factory.mktemp("dist"))
+
+
+def test_sha256sum_and_openssl_check_every_file(built):
+    checked = {line.removesuffix(": OK") for line in output("sha256sum", "-c", "SHA256SUMS", cwd=built).splitlines()}
+    assert {Path(name).suffix for name in checked} == {"", ".deb", ".whl", ".json"}
+    assert set(os.listdir(built)) - checked == {"SHA256SUMS", "SHA256SUMS.sig", "signing-key.pem"}
+    (line,) = (each for each in (SOURCE / "docs/reference/release.md").read_text().splitlines() if "pkeyutl" in each)
+    assert "Verified Successfully" in output(*line.split(), cwd=built)
+
+
+def test_another_build_in_another_folder_gives_the_same_bytes(built, tmp_path):
+    """It shares only the downloads with the first."""
+    copy = tmp_path / "else where"
+    output("git", "clone", "-q", "--shared", "--no-checkout", SOURCE, copy)
+    output("git", "reset", "-q", output("git", "rev-parse", "HEAD", cwd=SOURCE).strip(), cwd=copy)
+    for name in output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=SOURCE).split("\0"):
+        if (SOURCE / name).is_file():
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(SOURCE / name, copy / name)
+    again = build(copy, tmp_path / "dist", umask=0o077, env={**os.environ, "TZ": "Asia/Tokyo", "HOME": str(tmp_path)})
+    assert (copy / ".tmp/dist/results").is_dir()
+    assert (again / "SHA256SUMS").read_text() == (built / "SHA256SUMS").read_text()
+    assert (again / "SHA256SUMS.sig").read_bytes() == (built / "SHA256SUMS.sig").read_bytes()
+    assert (built / "orchestr8").read_bytes() == dist.built().read_bytes()
+
+
+def test_the_list_of_contents_is_cyclonedx_and_each_of_them_brings_its_licence(built):
+    text = (built / "contents.cdx.json").read_text()
+    assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
+    components = json.loads(text)["components"]
+    with (built / "orchestr8").open("rb") as release:
+        release.seek(-file.read_manifest(built / "orchestr8").archive_bytes, os.SEEK_END)
+        with tarfile.open(fileobj=release, mode="r:gz") as tar:
+            names = [name.split("/") for name in tar.getnames()]
+    licensed = {name[2] for name in names if name[:2] == ["share", "licenses"]} - {"orchestr8", "common-licenses"}
+    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "trio", "pysyncobj"}
+    spdx = get_spdx_licensing()
+    for each in components:
+        assert PackageURL.from_string(each["purl"]).version == each["version"]
+        if not (expression := each["licenses"][0].get("expression", "MIT")).startswith("LicenseRef-"):
+            assert spdx.validate(expression).errors == []
+
+
+def busybox_root(folder: Path) -> Path:
+    """Return a root without any C library, whose authorities lie where Fedora has them."""
+    for name in ("bin", "proc", "dev", "mnt", "var/cache", "etc/pki/tls/certs"):
+        (folder / name).mkdir(parents=True)
+    shutil.copy(shutil.which("busybox"), folder / "bin")
+    output("chroot", folder, "/bin/busybox", "--install", "/bin")
+    shutil.copy(AUTHORITIES, folder / "etc/pki/tls/certs/ca-bundle.crt")
+    return folder
+
+
+@pytest.mark.parametrize("system", [*debian.RELEASES, "busybox"])
+def test_the_file_runs_without_python_and_network_and_takes_no_library_from_the_host(system, tmp_path):
+    root = busybox_root(tmp_path / "busybox") if system == "busybox" else debian.root(system)
+    for name in ("root", "given", "above/etc"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "above/etc/hosts").write_text("127.0.0.8 in-hosts\n")
+    (tmp_path / "above/etc/resolv.conf").write_text("nameserver 127.0.0.1\n")
+    shutil.copy(dist.built(), tmp_path / "given")
+    shutil.copy(Path(__file__).with_name("self_check.py"), tmp_path / "given")
+    line = """if command -v python3; then exit 1; fi
+        PYTHONHOME=/nowhere /mnt/orchestr8 kubectl version --client | head -n 1
+        /var/cache/orchestr8/*/bin/python3 -I /mnt/self_check.py"""
+    apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]
+    kubectl, found = output(*apart, "sh", "-ec", ENTER, root, tmp_path, line).splitlines()
+    assert kubectl.startswith("Client Version: v1.")
+    assert json.loads(found) == {
+        "addresses": ["127.0.0.8", "127.0.0.9"],
+        "authorities": True,
+        "libraries of the host": [],
+        "child": dist.version(),
+        "file": dist.version(),
+    }
+
+
+def test_apt_installs_the_deb_with_what_it_needs_and_never_disturbs_the_cluster_made_from_it(built):
+    (package,) = built.glob("*.deb")
+    with machines(debian.root("trixie"), {"h1": "10.9.0.1"}) as booted:
+        host = booted["h1"]
+        host.put(package, "/root/orchestr8.deb")
+        host.type(f"dpkg --purge {debian.SPARE_PACKAGE} && apt-get update")
+        assert f"Setting up {debian.SPARE_PACKAGE} " in host.type("apt-get install -y /root/orchestr8.deb")
+        assert host.type("dpkg --verify orchestr8; systemctl list-unit-files 'orchestr8*' --no-legend; true") == ""
+        host.type("ls /usr/share/man/man1/orchestr8-get.1.gz /usr/share/bash-completion/completions/orchestr8")
+
+        host.type("orchestr8 master init --worker && orchestr8 example | orchestr8 apply -f - --wait")
+        pids = [host.main_pid(f"orchestr8-{role}") for role in ("master", "worker")]
+        host.type("apt-get purge -y orchestr8 && test ! -e /usr/lib/orchestr8")
+        assert host.type("orchestr8 kubectl exec deploy/web -- python3 -c 'print(6 * 7)'") == "42"
+        assert [host.main_pid(f"orchestr8-{role}") for role in ("master", "worker")] == pids
+
+        # Root's cache is not for others, and a home that is not the user's own is not used.
+        host.type("useradd -m jo && useradd -M nohome && install -d -m 777 /srv/open")
+        command = "/usr/local/lib/orchestr8/current/orchestr8 --version"
+        refused = host.run("runuser", "-u", "nohome", "--", "sh", "-c", f"HOME=/srv/open {command}", check=False)
+        assert "no cache of your own" in refused.stderr
+        assert dist.version() in host.type(f"su jo -c '{command}'")
+        assert host.type("stat -c '%U %a' /home/jo/.cache/orchestr8") == "jo 700"
