@@ -1,0 +1,68 @@
+"""`orchestr8 cert` away from a master: what is asked of the API, and what a person reads."""
+
+import pytest
+
+from tests.unit.cli.api_server import status
+
+PATH = "/orchestr8/v1/certificates"
+ENDS = 4_102_444_800
+ROTATION = {
+    "step": "sign",
+    "line": "hosts follow; waiting for node w2 (away)",
+    "startedAt": 5,
+    "rests": False,
+    "finished": False,
+    "waitingFor": [{"role": "node", "name": "w2", "present": False}],
+    "pods": ["shop/operator"],
+}
+REPORT = {
+    "authorities": [{"name": "one", "notAfter": ENDS, "signsClients": False, "signsServers": True}],
+    "hosts": [{"role": "node", "name": "w2", "present": False}],
+    "people": [{"name": "jo", "issuer": "one", "notAfter": ENDS, "mustFetch": True}],
+    "revoked": {"sam": 0},
+    "rotation": ROTATION,
+}
+
+
+@pytest.fixture(autouse=True)
+def answered(api):
+    api.canned[("GET", PATH)] = (200, REPORT)
+    api.canned[("POST", f"{PATH}/rotate")] = (200, ROTATION)
+
+
+def test_status_shows_every_kind_and_what_is_left_to_do(cli):
+    lines = [" ".join(line.split()) for line in cli.ok("cert status").splitlines()]
+    assert lines[1].startswith("ca one") and "2100-01-01" in lines[1] and lines[1].endswith("signs for servers")
+    assert lines[2].endswith("away") and lines[3].endswith("needs a new kubeconfig")
+    assert lines[4].endswith("all issued until 1970-01-01 00:00:00 UTC")
+    assert {"jo", "shop/operator", f"Rotation: {ROTATION['line']}"} < set(lines)
+
+
+def test_a_drop_that_waits_for_a_host_fails_with_the_way_past_it(cli, api):
+    result = cli("cert rotate-ca --finish --shut-out w3,w4 --timeout 0.1s")
+    assert result.exit_code == 7 and "next:  " in result.stderr and "rotate-ca --shut-out w2" in result.stderr
+    assert api.requests[1][2] == {"overlapSeconds": None, "finish": True, "shutOut": ["w3", "w4"]}
+
+
+def test_a_kubeconfig_that_ends_meanwhile_is_no_failure(cli, api, monkeypatch):
+    answer = api.answer
+
+    def refusing_after_the_request(method, *more):
+        if method == "POST":
+            api.canned[("GET", PATH)] = (401, status(401, "Unauthorized", "replaced"))
+        return answer(method, *more)
+
+    monkeypatch.setattr(api, "answer", refusing_after_the_request)
+    said = cli.ok("cert rotate-ca --finish")
+    assert "this kubeconfig has ended with it" in said and "\n  jo\n" in said
+
+
+@pytest.mark.parametrize("words", ["--finish --overlap 1h", "--overlap soon", "--timeout soon"])
+def test_bad_options_start_nothing(cli, api, words):
+    assert cli(f"cert rotate-ca {words}").exit_code == 2 and not api.requests
+
+
+def test_an_older_master_is_named(cli, api):
+    api.canned[("POST", f"{PATH}/revoke")] = (404, status(404, "NotFound", "no such path"))
+    result = cli("cert revoke jo")
+    assert result.exit_code == 4 and "runs an older version" in result.stderr
