@@ -43,7 +43,7 @@ class Person(msgspec.Struct, frozen=True, rename="camel"):
 def people(view: View, known: Iterable[PeerCertificate], trust: Trust, now: dt.datetime) -> list[Person]:
     """Return everybody who has a binding or one of the ``known`` certificates, unless that is revoked or has ended."""
     own = trust.authorities
-    found = {name: Person(name, must_fetch=own.incoming is not None) for name in _bound_users(view)}
+    found = {name: Person(name, must_fetch=own.generation > 0) for name in _bound_users(view)}
     valid = (each for each in known if each.not_after > now.timestamp() and not trust.is_revoked(each))
     for each in sorted(valid, key=lambda each: (each.issuer == own.newest.name, each.not_after)):
         is_old = own.generation > 0 and each.issuer != own.newest.name

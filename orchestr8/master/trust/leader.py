@@ -65,7 +65,9 @@ async def ask_nodes(
 
 async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> None:
     hosts = keeper.hosts()
-    behind = [each for each in hosts if each.is_present and not running.has_confirmed(each, running.step)]
+    # A node that is not ready may be connected all the same.
+    asked = (each for each in hosts if each.is_present or each.role == NODE)
+    behind = [each for each in asked if not running.has_confirmed(each, running.step)]
     masters = await keeper.ask_all(PROGRESS) if any(each.role == MASTER for each in behind) else {}
     holds_key = {name: each.newest == running.new for name, each in masters.items()}
     if masters and rotation.needs_new_ca(running, hosts, holds_key):

@@ -167,6 +167,7 @@ async def test_both_are_trusted_until_the_old_one_is_dropped(autojump_clock: Moc
         assert await statuses(world, old_person) == await statuses(world, old_token) == {401}
         assert [await statuses(world, who) for who in (new_person, *map(bytes.decode, tokens))] == [{200}] * 4
         assert [await checks.live_sandboxes(each) for each in world.workers.values()] == boxes
+        assert (await done(world, "GET", CERTIFICATES))["people"] == people
         assert (await call(world, "POST", f"{CERTIFICATES}/rotate", {"finish": True}))[0] == 409
 
 

@@ -89,16 +89,17 @@ class ServiceAccountTokens:
         return {file: token for file, token in tokens.items() if token}
 
     async def expire_unless_signed_by(self, pod: Pod, key_id: str) -> bool:
-        """Make those tokens in the pod's files due that another key has signed, and return whether there are any."""
+        """Make the pod's tokens due that another key has signed, and return whether any such is in its files."""
         found = False
         for request in token_requests(pod):
             key = (pod.metadata.uid, request)
             in_file = await self._host.read_volume_file(pod.metadata.uid, request.volume, request.path)
             kept = self._tokens.get(key, _IssuedToken(in_file, -math.inf))
-            if in_file and named_key_id(in_file) != key_id and not kept.is_refused:
-                found = True
-                if named_key_id(kept.token) != key_id:  # else the new one is on its way into the file
-                    self._tokens[key] = _IssuedToken(kept.token, -math.inf)
+            if kept.is_refused:
+                continue
+            if kept.token and named_key_id(kept.token) != key_id:  # also one that waits for the pod's other volumes
+                self._tokens[key] = _IssuedToken(kept.token, -math.inf)
+            found |= bool(in_file) and named_key_id(in_file) != key_id
         return found
 
     def forget(self, pod_uid: str) -> None:
