@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from orchestr8.client import access
-from tests.cluster.api import NODES, Api, Refused, Unreachable, until
+from tests.cluster.api import NODES, Api, Refused, Unreachable, is_ready, until
 from tests.cluster.cluster import API_PORT, KUBECTL, ORCHESTR8, Cluster
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import registry
@@ -124,7 +124,9 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
             said = as_root(own, first, "cert", "rotate-ca").stdout
             assert "has a certificate of the new CA" in said and "\n  jo, vera\n" in said
             assert f"--shut-out {leader},w2" in said
-            assert "its CA is being rotated" in as_root(own, first, "status").stderr
+            assert "CA is being rotated" in as_root(own, first, "status").stderr
+            # It comes back without the new CA, as a master that joins now or was away from the start.
+            own.lab[leader].run(["rm", "-f", "/var/lib/orchestr8/master/pki/authorities.json"])
             own.start_master(leader)
             own.start_worker("w2")
             until(
@@ -133,6 +135,7 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
                 holds=lambda line: line.startswith("both CAs are trusted"),
                 seconds=120,
             )
+            own.wait_masters()
         new = kubeconfig(own, second, "new", "--admin", "jo")
         assert kubectl(own, old).split() == kubectl(own, new).split() == ["node/w1", "node/w2"]
         kept = Kept(own, old, first, API_PORT)
@@ -197,13 +200,18 @@ def test_access_ends_at_once_wherever_it_was_used(own: Cluster) -> None:
     own.api = Api(own.inside, own.kubeconfig)
 
 
-def test_a_revoked_node_is_shut_out_until_it_joins_again(own: Cluster) -> None:
+def test_a_node_that_is_revoked_and_shut_out_comes_back_by_joining(own: Cluster) -> None:
     own.cli("cert", "revoke", "system:node:w2")
-    own.cli("delete", "node", "w2")
     log = own.lab.folder / "w2-worker.log"
     until("it is refused", log.read_text, holds=lambda text: "may not use node.register" in text)
-    assert [each["metadata"]["name"] for each in own.api.items(NODES)] == ["w1"]
+    until("it is missed", lambda: own.api.get(f"{NODES}/w2"), holds=lambda node: not is_ready(node), seconds=90)
+    said = as_root(own, "m2", "cert", "rotate-ca", "--overlap", "0", "--shut-out", "w2").stdout
+    assert "the old CA was dropped" in said and "join --force`:\n  w2\n" in said
+    own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
+    own.api = Api(own.inside, own.kubeconfig)
+    until("it knows no master", log.read_text, holds=lambda text: "is not a master of this cluster" in text)
     own.kill("w2", "worker")
+    own.cli("delete", "node", "w2")
     own.join("w2", own.cli("token", "create").strip() + " --force")
     own.start_worker("w2")
     own.wait_nodes()

@@ -18,12 +18,12 @@ def certificate_problems(view: View, hosts: Sequence[Host], own: Authorities, no
     if running is not None and running.finished_at is None:
         yield Problem(
             reason="CARotating",
-            cause=f"its CA is being rotated: {rotation.describe(running, hosts)}",
+            cause=f"the cluster's CA is being rotated: {rotation.describe(running, hosts)}",
             hurts="cluster",
             remedy="orchestr8 cert status  # names who needs a new kubeconfig",
             since=running.started_at,
         )
     # From then on new kubeconfigs end early, with their CA.
     elif (ends := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
-        cause = f"its CA ends on {ends:%Y-%m-%d}, and with it every certificate"
+        cause = f"the cluster's CA ends on {ends:%Y-%m-%d}, and with it every certificate"
         yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy="orchestr8 cert rotate-ca")

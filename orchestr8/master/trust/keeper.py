@@ -10,7 +10,6 @@ goes back: where a restored backup knows less of rotations or revocations, the r
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
@@ -30,11 +29,13 @@ from orchestr8.pki.revocations import Revocations
 from orchestr8.pki.trust import Trust
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import MASTERS, PeerCertificate, RpcPeer, RpcService
+from orchestr8.wakeup import next_tick
 
 PROGRESS, SYNC, _AUTHORITIES = "pki.progress", "pki.sync", "pki.authorities"
 _RETRY_SECONDS = 1.0
 _LOOK_SECONDS = 10.0  # then the masters or the disk are asked anew
 _CUT_OFF_SECONDS = 3.0
+_CONTACT_SECONDS = 5.0
 
 
 class KeyFolder(Protocol):
@@ -95,7 +96,7 @@ class TrustKeeper:
         self._adopting = trio.Lock()
 
     async def run(self) -> None:
-        """Follow the record for ever. Between rotations only a change of the record wakes it."""
+        """Follow the record for ever. Between rotations it waits for a change of it, or for the loss of the leader."""
         while True:
             since, is_settled = self.store.revision, False
             try:
@@ -108,8 +109,16 @@ class TrustKeeper:
                 self._problem = f"its key folder cannot be written: {error.strerror or error}"
             except Orchestr8Error as error:
                 get_logger().debug("certificates not settled", why=error.message)
-            with trio.move_on_after(math.inf if is_settled else _RETRY_SECONDS):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._cancel_when_due, nursery.cancel_scope, is_settled)
                 await record.wait_changed(self.store, since)
+                nursery.cancel_scope.cancel()
+
+    async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:
+        await trio.sleep(_RETRY_SECONDS)
+        while is_settled and not self._is_cut_off():
+            await trio.sleep_until(next_tick(_CONTACT_SECONDS))
+        scope.cancel()
 
     async def adopt(self, newer: Authorities) -> None:
         """Use ``newer`` from now on, unless this master is further. Raise OSError: then nothing has changed."""
@@ -202,15 +211,24 @@ class TrustKeeper:
             and (wanted.generation, wanted.new) == (own.generation, own.newest.fingerprint)
         ):
             await self.adopt(own.at_step(wanted.step))
-        elif is_behind or (own.incoming is not None and self._is_cut_off()):
-            # After the drop the others refuse this master's server, so that the record cannot reach it.
-            for answer in await self._others.ask_masters(_AUTHORITIES):
-                await self.adopt(authorities.decode(answer))
+        elif is_behind or self._is_cut_off():
+            await self._fetch()
         stored = record.read(self.store.view())
         if self._completed(stored) != stored:
             await self.update(self._completed)
         own = self.trust.authorities
-        return own.incoming is None and (wanted is None or wanted.version <= own.version)
+        return wanted is None or wanted.version <= own.version
+
+    async def _fetch(self) -> None:
+        """Take the CAs of a master that is further.
+
+        The record cannot reach a master that has missed SIGN or the drop: it refuses the others' calls, or they its
+        server. Its own calls still work.
+        """
+        masters = (await self.ask_all(PROGRESS)).values()
+        if any((each.generation, each.step) > self.trust.authorities.version for each in masters):
+            for answer in await self._others.ask_masters(_AUTHORITIES):
+                await self.adopt(authorities.decode(answer))
 
     def _is_cut_off(self) -> bool:
         seconds = self.store.last_contact_seconds
