@@ -6,14 +6,16 @@ import datetime as dt
 from collections.abc import Iterator, Sequence
 
 from orchestr8.master.trust import record, rotation
-from orchestr8.master.trust.rotation import Host
+from orchestr8.master.trust.rotation import Participant
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.certificates import PERSON_LIFE
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
 
-def certificate_problems(view: View, hosts: Sequence[Host], own: Authorities, now: dt.datetime) -> Iterator[Problem]:
+def certificate_problems(
+    view: View, hosts: Sequence[Participant], own: Authorities, now: dt.datetime
+) -> Iterator[Problem]:
     running = record.read(view).rotation
     if running is not None and running.finished_at is None:
         yield Problem(

@@ -16,7 +16,7 @@ from orchestr8.api.config import Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.master.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.trust.rotation import NODE, Host, Rotation
+from orchestr8.master.trust.rotation import NODE, Participant, Rotation
 from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import PeerCertificate
@@ -66,7 +66,7 @@ def pods_to_restart(view: View, rotation: Rotation, api_clients: Collection[str]
     """
 
     def started_before(pod: Pod) -> bool:
-        confirmed = rotation.confirmed.get(Host(NODE, pod.spec.node_name or "").title)
+        confirmed = rotation.confirmed.get(Participant(NODE, pod.spec.node_name or "").title)
         statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
         starts = [each.state.running.started_at for each in statuses if each.state and each.state.running]
         return any(confirmed is None or at is None or at <= confirmed.since for at in starts)

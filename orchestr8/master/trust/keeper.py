@@ -21,7 +21,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.trust import record, rotation
 from orchestr8.master.trust.record import Record
-from orchestr8.master.trust.rotation import MASTER, NODE, Host
+from orchestr8.master.trust.rotation import MASTER, NODE, Participant
 from orchestr8.names import NameGenerator
 from orchestr8.pki import authorities, bearer_tokens, revocations
 from orchestr8.pki.authorities import Authorities, Step
@@ -116,9 +116,10 @@ class TrustKeeper:
 
     async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:
         await trio.sleep(_RETRY_SECONDS)
-        while is_settled and not self._is_cut_off():
+        while True:
+            if not is_settled or self._is_cut_off():
+                scope.cancel()
             await trio.sleep_until(next_tick(_CONTACT_SECONDS))
-        scope.cancel()
 
     async def adopt(self, newer: Authorities) -> None:
         """Use ``newer`` from now on, unless this master is further. Raise OSError: then nothing has changed."""
@@ -140,7 +141,7 @@ class TrustKeeper:
         answers = [msgspec.convert(each, MasterProgress) for each in await self._others.ask_masters(method)]
         return {each.master: each for each in (self._progress(), *answers)}
 
-    def hosts(self) -> list[Host]:
+    def hosts(self) -> list[Participant]:
         connected = {self.store.node_id, *self.store.connected}
         return rotation.hosts_of(self.store.view(), self.store.members(), connected)
 
@@ -156,7 +157,7 @@ class TrustKeeper:
         if peer.certificate.issuer not in self.trust.authorities.retired_names:
             return False
         last = record.read(self.store.view()).rotation
-        host = Host(MASTER if MASTERS in peer.roles else NODE, peer.short_name)
+        host = Participant(MASTER if MASTERS in peer.roles else NODE, peer.short_name)
         return last is None or not last.has_confirmed(host, Step.SIGN)
 
     async def wait_changed(self) -> None:

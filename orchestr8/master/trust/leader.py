@@ -19,7 +19,7 @@ from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.trust import record, rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
 from orchestr8.master.trust.record import Record
-from orchestr8.master.trust.rotation import MASTER, NODE, Host, Rotation
+from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
 
@@ -86,7 +86,7 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
         }
         nodes = [each.name for each in behind if each.role == NODE]
         for node, answer in (await ask_nodes(sessions, nodes, "pki.trust", wanted, _NODE_SECONDS)).items():
-            answers[Host(NODE, node).title] = OLDER if answer is None else str(answer)[:200]
+            answers[Participant(NODE, node).title] = OLDER if answer is None else str(answer)[:200]
 
     def decided(stored: Record) -> Record:
         if stored.rotation is None or (stored.rotation.version, stored.rotation.new) != (running.version, running.new):
@@ -103,7 +103,7 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
 def _of_masters(masters: Mapping[str, MasterProgress], running: Rotation) -> dict[str, str]:
     done = {name for name, each in masters.items() if (each.generation, each.step) >= running.version}
     return {
-        Host(MASTER, name).title: "" if name in done else each.problem
+        Participant(MASTER, name).title: "" if name in done else each.problem
         for name, each in masters.items()
         if name in done or each.problem
     }

@@ -28,7 +28,7 @@ from orchestr8.master.trust import clients, record, rotation
 from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
 from orchestr8.master.trust.leader import ask_nodes
 from orchestr8.master.trust.record import Record
-from orchestr8.master.trust.rotation import MASTER, NODE, Host, Rotation
+from orchestr8.master.trust.rotation import MASTER, NODE, Participant, Rotation
 from orchestr8.names import NameGenerator
 from orchestr8.pki import certificates
 from orchestr8.pki.authorities import Step
@@ -93,8 +93,8 @@ class CertificateOperations:
         masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes("pki.certificate")
         view, hosts, own = keeper.store.view(), keeper.hosts(), keeper.trust.authorities
         stored = record.read(view)
-        shown = {Host(MASTER, name).title: each.certificate for name, each in masters.items()}
-        shown |= {Host(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
+        shown = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
+        shown |= {Participant(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
         known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
         report: dict[str, Any] = {
             "authorities": [
@@ -171,8 +171,8 @@ class CertificateOperations:
             return msgspec.structs.replace(stored, revoked={**stored.revoked, name: at}, issued=issued)
 
         await keeper.update(revoked)
-        told = {Host(MASTER, each).title for each in await keeper.ask_all(SYNC)}
-        told |= {Host(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
+        told = {Participant(MASTER, each).title for each in await keeper.ask_all(SYNC)}
+        told |= {Participant(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
         bindings = await self._unbind(name)
         get_logger().warning("certificates revoked", user=name, by=identity.user, bindings=bindings)
         return {
@@ -230,12 +230,12 @@ def _certificate(answer: Any) -> PeerCertificate | None:
     return None
 
 
-def _host_json(host: Host, certificate: PeerCertificate | None) -> dict[str, Any]:
+def _host_json(host: Participant, certificate: PeerCertificate | None) -> dict[str, Any]:
     dates = {"issuer": certificate.issuer, "notAfter": certificate.not_after} if certificate is not None else {}
     return {"role": host.role, "name": host.name, "present": host.is_present, **dates}
 
 
-def _rotation_json(running: Rotation, hosts: Sequence[Host], now: dt.datetime) -> dict[str, Any]:
+def _rotation_json(running: Rotation, hosts: Sequence[Participant], now: dt.datetime) -> dict[str, Any]:
     waiting = rotation.waiting_for(running, hosts) if running.finished_at is None else []
     behind = {each.name for each in hosts if not running.has_confirmed(each, Step.SIGN)}
     return {

@@ -34,8 +34,8 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     """Hold the progress of a rotation.
 
     ``old`` and ``new`` are fingerprints; ``new`` is "" until the leader has made that CA. The old one is dropped at
-    ``drop_at`` at the earliest. ``confirmed`` and ``problems`` are by ``Host.title``; nobody waits for the names in
-    ``shut_out``. ``finished_at`` is when the last host had dropped the old CA.
+    ``drop_at`` at the earliest. ``confirmed`` and ``problems`` are by ``Participant.title``; nobody waits for the
+    names in ``shut_out``. ``finished_at`` is when the last host had dropped the old CA.
     """
 
     generation: int
@@ -53,11 +53,13 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     def version(self) -> tuple[int, Step]:
         return self.generation, self.step
 
-    def has_confirmed(self, host: Host, step: Step) -> bool:
+    def has_confirmed(self, host: Participant, step: Step) -> bool:
         return host.title in self.confirmed and self.confirmed[host.title].step >= step
 
 
-class Host(NamedTuple):
+class Participant(NamedTuple):
+    """Name a master or a node; a host with both roles takes part twice."""
+
     role: str
     name: str
     is_present: bool = True
@@ -68,10 +70,12 @@ class Host(NamedTuple):
         return f"{self.role} {self.name}"
 
 
-def hosts_of(view: View, members: Members, connected: Collection[str]) -> list[Host]:
+def hosts_of(view: View, members: Members, connected: Collection[str]) -> list[Participant]:
     """Return all masters and nodes. ``connected``: the masters in touch with the one that asks, itself too."""
-    masters = [Host(MASTER, name, name in connected, each.voter) for name, each in sorted(members.members.items())]
-    return masters + [Host(NODE, node.metadata.name, node.is_ready) for node in view.list(Node)]
+    masters = [
+        Participant(MASTER, name, name in connected, each.voter) for name, each in sorted(members.members.items())
+    ]
+    return masters + [Participant(NODE, node.metadata.name, node.is_ready) for node in view.list(Node)]
 
 
 def is_running(rotation: Rotation | None) -> bool:
@@ -100,7 +104,7 @@ def restored(stored: Rotation | None, own: Authorities, now: dt.datetime) -> Rot
     )
 
 
-def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Host]) -> Rotation:
+def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Participant]) -> Rotation:
     """Return a rotation that does not wait for these hosts. Raise BadRequest and Conflict."""
     for name in names:
         named = [each for each in hosts if each.name == name]
@@ -111,7 +115,7 @@ def without(rotation: Rotation, names: Collection[str], hosts: Sequence[Host]) -
     return replace(rotation, shut_out=tuple(sorted({*rotation.shut_out, *names})))
 
 
-def needs_new_ca(rotation: Rotation, hosts: Sequence[Host], holds_key: Mapping[str, bool]) -> bool:
+def needs_new_ca(rotation: Rotation, hosts: Sequence[Participant], holds_key: Mapping[str, bool]) -> bool:
     """Tell whether the leader makes a CA: none was made yet, or its key was lost with the master that made it.
 
     ``holds_key`` has the masters that answered. After TRUST a majority had the key, and the CA has signed: then it is
@@ -129,7 +133,7 @@ def with_new_ca(rotation: Rotation, fingerprint: str) -> Rotation:
 
 
 def with_answers(rotation: Rotation, answers: Mapping[str, str], now: dt.datetime) -> Rotation:
-    """Note by ``Host.title`` what keeps hosts from the present step; "" confirms it."""
+    """Note by ``Participant.title`` what keeps hosts from the present step; "" confirms it."""
     confirmed = dict(rotation.confirmed)
     for title in (title for title, problem in answers.items() if not problem):
         confirmed[title] = Confirmation(rotation.step, confirmed[title].since if title in confirmed else now)
@@ -137,7 +141,7 @@ def with_answers(rotation: Rotation, answers: Mapping[str, str], now: dt.datetim
     return replace(rotation, confirmed=confirmed, problems=problems)
 
 
-def waiting_for(rotation: Rotation, hosts: Sequence[Host]) -> list[Host]:
+def waiting_for(rotation: Rotation, hosts: Sequence[Participant]) -> list[Participant]:
     """Return the hosts that must confirm the present step before the next one."""
     behind = [each for each in hosts if not rotation.has_confirmed(each, rotation.step)]
     needs_all = rotation.step in (Step.SIGN, Step.DROP)
@@ -147,7 +151,7 @@ def waiting_for(rotation: Rotation, hosts: Sequence[Host]) -> list[Host]:
     return needed or ([] if has_majority else voters_behind)
 
 
-def advanced(rotation: Rotation, hosts: Sequence[Host], now: dt.datetime) -> Rotation:
+def advanced(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime) -> Rotation:
     """Return the rotation at its next step if that is due, else as it is."""
     if not rotation.new or rotation.finished_at is not None or waiting_for(rotation, hosts):
         return rotation
@@ -158,7 +162,7 @@ def advanced(rotation: Rotation, hosts: Sequence[Host], now: dt.datetime) -> Rot
     return replace(rotation, step=Step(rotation.step + 1))
 
 
-def rests(rotation: Rotation, hosts: Sequence[Host], now: dt.datetime) -> bool:
+def rests(rotation: Rotation, hosts: Sequence[Participant], now: dt.datetime) -> bool:
     """Tell whether all is done that can be done today: the overlap runs, or the old CA is dropped."""
     if rotation.finished_at is not None:
         return True
@@ -176,7 +180,7 @@ _DOING = {
 }
 
 
-def describe(rotation: Rotation, hosts: Sequence[Host]) -> str:
+def describe(rotation: Rotation, hosts: Sequence[Participant]) -> str:
     """Say in one line what the rotation does and whom it waits for."""
     if rotation.finished_at is not None:
         return f"the old CA was dropped on {rotation.finished_at:%Y-%m-%d %H:%M} UTC"
@@ -186,6 +190,6 @@ def describe(rotation: Rotation, hosts: Sequence[Host]) -> str:
     return _DOING[rotation.step] + (f"; waiting for {waiting}" if waiting else "")
 
 
-def _with_reason(host: Host, rotation: Rotation) -> str:
+def _with_reason(host: Participant, rotation: Rotation) -> str:
     reason = rotation.problems.get(host.title, "") if host.is_present else "away"
     return f"{host.title} ({reason})" if reason else host.title

@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 from orchestr8.master.problems.certificates import certificate_problems
 from orchestr8.master.trust import rotation
-from orchestr8.master.trust.rotation import MASTER, NODE, Host
+from orchestr8.master.trust.rotation import MASTER, NODE, Participant
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.store.state import State
 
 NOW = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
 OWN = Authorities(ca.create(NOW))
-MASTERS = [Host(MASTER, name, is_voter=True) for name in ("m1", "m2", "m3")]
-HOSTS = [*MASTERS, Host(MASTER, "learner"), Host(NODE, "m1"), Host(NODE, "w1")]
+MASTERS = [Participant(MASTER, name, is_voter=True) for name in ("m1", "m2", "m3")]
+HOSTS = [*MASTERS, Participant(MASTER, "learner"), Participant(NODE, "m1"), Participant(NODE, "w1")]
 BEGUN = rotation.with_new_ca(rotation.requested(None, OWN, NOW), "new")
 
 
