@@ -14,8 +14,9 @@ from pathlib import Path
 from distribution.bundled import LICENSES
 from distribution.downloads import DEBIAN_ARCHITECTURES
 from distribution.workshop import run
-from orchestr8.cli import terminal_files
+from orchestr8.cli import manual
 from orchestr8.cli.main import main
+from orchestr8.cli.verbs import completion
 from orchestr8.doctor.model import PACKAGES
 from orchestr8.release import tree
 from orchestr8.release.archive import compressed
@@ -23,6 +24,11 @@ from orchestr8.release.file import Release
 from orchestr8.release.versions import make_open_folder
 
 _TREE = "usr/lib/orchestr8"
+_SCRIPTS = {
+    "bash": "bash-completion/completions/orchestr8",
+    "zsh": "zsh/vendor-completions/_orchestr8",
+    "fish": "fish/vendor_completions.d/orchestr8.fish",
+}
 _CONTROL = """\
 Package: orchestr8
 Version: {version}
@@ -75,13 +81,9 @@ def write(folder: Path, release: Release, built_at: int) -> Path:
 
 def _shared_files() -> dict[str, bytes]:
     """Return the files below /usr/share, where and as Debian wants them."""
-    files = {"doc/orchestr8/copyright": _COPYRIGHT.encode()}
-    for path, text in terminal_files.contents(main).items():
-        if path.startswith(terminal_files.PAGES):
-            files[f"{path}.gz"] = compressed(text.encode())
-        else:
-            files[path.replace("site-functions", "vendor-completions")] = text.encode()
-    return files
+    scripts = {path: completion.script(main, shell).encode() for shell, path in _SCRIPTS.items()}
+    pages = {f"man/man1/{name}.gz": compressed(text.encode()) for name, text in manual.pages(main).items()}
+    return {"doc/orchestr8/copyright": _COPYRIGHT.encode(), **scripts, **pages}
 
 
 def _write(path: Path, content: bytes) -> None:

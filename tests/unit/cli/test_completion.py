@@ -116,21 +116,32 @@ def after_tab(shell: list[str], set_up: str, environment: dict[str, str]) -> lis
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_the_real_shell_finds_the_placed_script_and_completes(environment, shell, tmp_path):
-    share = tmp_path / "share"
-    (share / terminal_files.SCRIPTS[shell]).parent.mkdir(parents=True)
-    (share / terminal_files.SCRIPTS[shell]).write_text(completion.script(main, shell))
+    placed = tmp_path / terminal_files.SCRIPTS[shell]
+    placed.parent.mkdir(parents=True)
+    placed.write_text(completion.script(main, shell))
     (tmp_path / "manifest.yaml").touch()
-    environment |= {"XDG_DATA_DIRS": str(share), "TERM": "dumb"}
+    environment |= {
+        "XDG_DATA_DIRS": f"{tmp_path}/usr/local/share",
+        "XDG_CONFIG_HOME": f"{tmp_path}/etc",
+        "TERM": "dumb",
+    }
     if shell == "bash":
         words = after_tab(["bash", "--norc"], ". /usr/share/bash-completion/bash_completion", environment)
     elif shell == "zsh":
-        set_up = f"fpath+=({share}/zsh/site-functions); autoload compinit; compinit -u -D; bindkey -e"
+        set_up = f"fpath+=({placed.parent}); autoload compinit; compinit -u -D; bindkey -e"
         words = after_tab(["zsh", "--no-rcs"], set_up, environment)
     else:
         script = "; ".join(f"complete --do-complete 'orchestr8 {typed}'" for typed in TABS)
         shown = subprocess.check_output(["fish", "-c", script], env=environment, cwd=tmp_path, text=True)
         words = [line.partition("\t")[0] for line in shown.splitlines()]
     assert words == list(TABS.values())
+
+
+@pytest.mark.parametrize(("shell", "folders"), [("zsh", "$fpath"), ("fish", "$fish_complete_path")])
+def test_the_scripts_are_placed_where_the_shell_looks_by_itself(shell, folders, tmp_path):
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path)}
+    searched = subprocess.check_output([shell, "-c", f"echo {folders}"], env=environment, text=True).split()
+    assert str(Path("/", terminal_files.SCRIPTS[shell]).parent) in searched
 
 
 def test_a_cluster_that_does_not_answer_does_not_hold_the_shell(tmp_path):

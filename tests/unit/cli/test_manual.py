@@ -15,14 +15,14 @@ from orchestr8.cli.failures import EXIT_CODES
 from orchestr8.cli.main import VERBS, main
 
 
-def place(share: Path) -> list[Path]:
+def place(root: Path) -> list[Path]:
     with click.Context(main):
-        return terminal_files.place(share)
+        return terminal_files.place(root)
 
 
 @pytest.fixture(scope="module")
-def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    place(folder := tmp_path_factory.mktemp("share"))
+def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    place(folder := tmp_path_factory.mktemp("root"))
     return folder
 
 
@@ -33,24 +33,24 @@ def shown(*command: str | Path) -> str:
     return " ".join(re.sub(r".\x08", "", done.stdout).split())
 
 
-def test_mandoc_finds_nothing_wrong_with_any_page(share):
-    pages = sorted((share / terminal_files.PAGES).iterdir())
+def test_mandoc_finds_nothing_wrong_with_any_page(root):
+    pages = sorted((root / terminal_files.PAGES).iterdir())
     assert {f"orchestr8-{verb}.1" for verb in VERBS} < {page.name for page in pages}
     assert shown("mandoc", "-T", "lint", "-W", "warning", *pages) == ""
     assert [page.name for page in pages if str(Path.home()) + "/" in page.read_text()] == []
 
 
 @pytest.mark.parametrize("verb", ["get", "rollout undo"])
-def test_man_shows_the_options_and_examples_of_help(share, cli, verb):
-    page = shown("man", "--warnings", "-M", share / "man", "orchestr8-" + verb.replace(" ", "-"))
+def test_man_shows_the_options_and_examples_of_help(root, cli, verb):
+    page = shown("man", "--warnings", "-M", (root / terminal_files.PAGES).parent, "orchestr8-" + verb.replace(" ", "-"))
     helped, _, examples = cli.ok(f"{verb} --help").partition("Example")
     options = re.findall(r"^  (-\S.*?)(?:  |$)", helped, re.MULTILINE)
     assert len(options) > 5
     assert [line for line in (*options, *examples.splitlines()[1:]) if " ".join(line.split()) not in page] == []
 
 
-def test_the_first_page_has_every_verb_and_exit_code(share):
-    page = shown("man", "--warnings", "-M", share / "man", "orchestr8")
+def test_the_first_page_has_every_verb_and_exit_code(root):
+    page = shown("man", "--warnings", "-M", (root / terminal_files.PAGES).parent, "orchestr8")
     assert [verb for verb in VERBS if f"orchestr8-{verb}(1)" not in page] == []
     assert [code for code, text in EXIT_CODES.items() if f"{code} {text.replace('`', '')}" not in page] == []
 
