@@ -82,6 +82,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "taint": ("taint", "Keep pods off a node unless they tolerate its taint"),
         "certificate": ("auth", "Approve or deny certificate signing requests"),
         "node": ("node", "Remove a node, make it a master or none, declare it off"),
+        "upgrade": ("upgrade", "Upgrade every host of the cluster, or go back"),
         "backup": ("backup", "Make, list, check, fetch and restore backups"),
         "volume": ("volume", "List, back up, restore and move the data of claims"),
         "image": ("image", "Load images from files onto every node; list and remove them"),

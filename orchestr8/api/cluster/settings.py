@@ -23,6 +23,7 @@ from orchestr8.api.cluster.network_settings import (
     check_network_update,
 )
 from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, NodeSettings, check_node_settings
+from orchestr8.api.cluster.release_settings import ReleaseSettings, check_releases
 from orchestr8.api.cluster.security_settings import KUBERNETES, SecuritySettings, check_security
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, about, always, empty
@@ -50,6 +51,7 @@ class ClusterSettingsSpec(ApiStruct, frozen=True, kw_only=True):
     images: Annotated[ImageSettings, about("Pulling images, and removing those that nothing uses.")] = ImageSettings()
     ingress: Annotated[IngressSettings, about("Whether, where and how Ingresses are served.")] = IngressSettings()
     security: Annotated[SecuritySettings, about("Security settings of the cluster.")] = SecuritySettings()
+    releases: Annotated[ReleaseSettings, about("Where new versions of orchestr8 are.")] = ReleaseSettings()
 
 
 class ClusterSettingsStatus(ApiStruct, frozen=True, kw_only=True):
@@ -163,6 +165,7 @@ def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     check_images(errors, settings.spec.images)
     check_ingress_settings(errors, settings.spec.ingress, "spec.ingress")
     check_security(errors, settings.spec.security, "spec.security")
+    check_releases(errors, settings.spec.releases)
 
 
 def check_settings_update(errors: FieldErrors, old: ClusterSettings, new: ClusterSettings) -> None:

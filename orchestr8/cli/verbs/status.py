@@ -103,6 +103,9 @@ def _show(answer: dict[str, Any]) -> None:
         click.echo(f"Network: {network['line']}")
     if encryption := answer.get("encryption"):
         click.echo(f"State on disk: {encryption['line']}")
+    upgrade = answer.get("upgrade")
+    if upgrade and any(step["state"] != "Done" for step in upgrade["steps"]):
+        click.echo(f"Upgrade {upgrade['line']}")
     backup = answer.get("backup")
     if backup and backup["count"]:
         click.echo(

@@ -124,6 +124,7 @@ async def test_a_single_master_confirms_itself_pauses_and_goes_back(autojump_clo
         assert cluster.old_hosts() == ["w2"]
         status = await cluster.world.api()[0].status_fn()
         assert status["upgrade"]["line"] == "to 2.0: paused, 2 of 3 hosts"
+        assert "UpgradePaused" in [each["reason"] for each in status["problems"]]
         await cluster.ask("POST", "rollback")
         await cluster.until(lambda upgrade: upgrade.state == record.DONE)
         assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]

@@ -77,6 +77,7 @@ LINES = {
     "network": "network show",
     "cert": "cert status",
     "secrets": "secrets rotate-key",
+    "upgrade": "upgrade",
     "backup": "backup list",
     "volume": "volume list",
     "version": "version",

@@ -33,6 +33,7 @@ from orchestr8.master.apiserver.admission.device_claims import check_admin_acces
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.admission.trust import check_trust
 from orchestr8.master.apiserver.admission.unsupported import check_unsupported
+from orchestr8.master.apiserver.admission.upgrade_record import check_upgrade_record
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -258,6 +259,7 @@ CHECKS: tuple[Check, ...] = (
     _check_certificate_request,
     check_trust,
     check_admin_access,
+    check_upgrade_record,
     _check_host_addresses,
     _check_limit_ranges,
     _check_node_restriction,

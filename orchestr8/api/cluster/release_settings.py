@@ -1,0 +1,26 @@
+"""Define the section ``releases`` of ClusterSettings: where `orchestr8 upgrade VERSION` finds a version's file."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated
+
+from orchestr8.api.field_errors import FieldErrors
+from orchestr8.api.fields import ApiStruct, about
+
+_URL = re.compile(r"(?:https?://[^\s/@?#]+(?:/[^\s?#]*)?|file:///[^\s?#]*)", re.IGNORECASE)
+
+
+class ReleaseSettings(ApiStruct, frozen=True, kw_only=True):
+    """ReleaseSettings describes where the releases of orchestr8 itself are."""
+
+    url: Annotated[str, about("Place of releases: `orchestr8 upgrade VERSION` fetches URL/VERSION/orchestr8.")] = ""
+
+
+def check_releases(errors: FieldErrors, releases: ReleaseSettings) -> None:
+    if releases.url and not _URL.fullmatch(releases.url):
+        errors.invalid(
+            "spec.releases.url",
+            releases.url,
+            "must be https://HOST/PATH, http://HOST/PATH or file:///PATH, without a user",
+        )

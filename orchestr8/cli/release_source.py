@@ -1,0 +1,67 @@
+"""Find the release for `orchestr8 upgrade`: a file, a URL, or a version in the cluster's place of releases."""
+
+from __future__ import annotations
+
+import http.client
+import re
+import tempfile
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from urllib.parse import quote, urlsplit
+
+from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
+from orchestr8.release import file, tree
+from orchestr8.release.manifest import VERSION_PATTERN, BadRelease
+
+_LATEST = "latest"
+_SCHEMES = ("http://", "https://", "file://")
+_SILENT_SECONDS = 60.0
+_CHUNK_BYTES = 1024 * 1024
+_SET_URL = (
+    """orchestr8 patch clustersettings cluster --type merge -p '{"spec":{"releases":{"url":"https://HOST/PATH"}}}'"""
+)
+
+
+@contextmanager
+def release_file(source: str, releases_url: Callable[[], str]) -> Iterator[Path]:
+    """Yield the file, unverified; a download is removed afterwards. Raises Failure, BadRelease, OSError."""
+    version = source.removeprefix("v")
+    is_version = not Path(source).is_file() and (source == _LATEST or re.match(VERSION_PATTERN, version))
+    if not is_version and not source.lower().startswith(_SCHEMES):
+        yield Path(source)
+        return
+    url = source
+    if is_version:
+        if not (base := releases_url()):
+            message = f"there is no file {source}, and the cluster's settings name no place of releases"
+            raise Failure(message, f"give a file or a URL, or once: {_SET_URL}", NOT_FOUND)
+        url = f"{base.rstrip('/')}/{quote(version)}/{tree.FILE}"
+    with tempfile.TemporaryDirectory(prefix="orchestr8-") as folder:
+        path = Path(folder, tree.FILE)
+        _download(url, path)
+        if is_version and source != _LATEST:
+            found = file.read_manifest(path).version
+            if version not in (found, found.partition("+")[0]):
+                raise BadRelease(f"{url} is version {found}, not {version}")
+        yield path
+
+
+def _download(url: str, path: Path) -> None:
+    try:
+        if urlsplit(url).username is not None:
+            raise Failure("a URL with a user or password is not fetched", "download the file, and give its path", 2)
+        with urllib.request.urlopen(url, timeout=_SILENT_SECONDS) as answer, path.open("wb") as target:
+            while chunk := answer.read(_CHUNK_BYTES):
+                if target.tell() + len(chunk) > file.MAX_FILE_BYTES:
+                    raise BadRelease(f"{url} is longer than any release")
+                target.write(chunk)
+    except urllib.error.HTTPError as error:
+        error.close()
+        code = NOT_FOUND if error.code == 404 else UNREACHABLE
+        raise Failure(f"{url}: {error.code} {error.reason}", exit_code=code) from error
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        reason = getattr(error, "reason", error)
+        raise Failure(f"{url} cannot be downloaded: {reason}", "or give the path of the file", UNREACHABLE) from error

@@ -1,0 +1,211 @@
+"""`orchestr8 upgrade` on five booted hosts without a network but each other, while pods serve requests.
+
+The tests are the chapters of one story: each begins where the one before has left the cluster.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from orchestr8.release.versions import FOLDER
+from tests.install import debian, dist
+from tests.install.machine import Machine, machines
+
+HOSTS = {"m1": "10.9.0.1", "m2": "10.9.0.2", "m3": "10.9.0.3", "w1": "10.9.0.4", "w2": "10.9.0.5"}
+MASTERS = ("m1", "m2", "m3")  # m2 is a worker too; w2 is off until the last chapter
+_SECONDS = 900
+_DROP_IN = "/etc/systemd/system/orchestr8-worker.service.d/test.conf"
+# In a container with cgroup v1 systemd may not hear that a unit is empty, and waits for as long as it may.
+_DETACHED = "systemd-run --collect --setenv=HOME=/root --property=TimeoutStopSec=1"
+_GET_PAGES = """while :; do for node in m2 w1; do
+  if (exec 3<>/dev/tcp/$node/30080 && printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3 && read -t 30 -u 3 _ code _ &&
+      [ $code = 200 ]); then echo ok; else echo "failed at $node, $(date +%T)"; fi
+done; sleep 0.2; done"""
+_WRITE_OBJECTS = """while :; do
+  name=load-$((++count)); sleep 2
+  said=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $said"
+done"""
+# The folder of versions becomes a disk of 20 MB, with what is in it now.
+_SMALL_DISK = f"""set -e; mkdir -p /mnt/small; mount -t tmpfs -o size=20m,mode=755 small /mnt/small; cd {FOLDER}
+mount --make-private /mnt/small
+for each in *; do
+  if [ -L $each ]; then cp -a $each /mnt/small; else mkdir /mnt/small/$each; mount --bind $each /mnt/small/$each; fi
+done
+mount --rbind /mnt/small {FOLDER}; umount --lazy /mnt/small"""
+
+
+class Cluster:
+    def __init__(self, hosts: dict[str, Machine]) -> None:
+        self.hosts = hosts
+        self.m1 = hosts["m1"]
+
+    def upgrade(self, *words: str, code: int = 0) -> str:
+        done = self.m1.run("orchestr8", "upgrade", *words, check=False, timeout_seconds=_SECONDS)
+        assert done.returncode == code, f"{done.stdout}{done.stderr}\n{self._journals()}"
+        return done.stdout + done.stderr
+
+    def get(self, *words: str) -> dict[str, Any]:
+        answer: dict[str, Any] = json.loads(self.m1.text("orchestr8", *words, "-o", "json"))
+        return answer
+
+    def record(self) -> dict[str, Any]:
+        done = self.m1.run("orchestr8", "upgrade", "-o", "json", check=False)
+        return {} if done.returncode else json.loads(done.stdout)["upgrade"]
+
+    def versions(self) -> dict[str, str]:
+        """Return what the processes of each host say that they are."""
+        status = self.get("status")
+        said = {(each["name"], each["version"].removeprefix("v")) for each in (*status["masters"], *status["nodes"])}
+        assert len(said) == len(HOSTS), said
+        return dict(said)
+
+    def containers(self) -> set[tuple[Any, ...]]:
+        statuses = (each for pod in self.get("get", "pods")["items"] for each in pod["status"]["containerStatuses"])
+        return {(each["containerID"], each["restartCount"], each["state"]["running"]["startedAt"]) for each in statuses}
+
+    def switches(self, name: str) -> int:
+        return self.hosts[name].run("journalctl", "--unit=orchestr8-upgrade").stdout.count("asks to switch")
+
+    @contextmanager
+    def under_load(self, *loops: str) -> Iterator[None]:
+        """Run the loops during the block: none of their requests may fail, and no container may restart."""
+        before = self.containers()
+        for number, loop in enumerate(loops):
+            self.m1.write(f"/root/load{number}.sh", f"exec >/root/load{number}.txt 2>&1\n{loop}\n")
+            self.m1.type(f"{_DETACHED} --unit=load{number} bash /root/load{number}.sh")
+        try:
+            yield
+        finally:
+            self.m1.run("systemctl", "stop", *(f"load{number}" for number in range(len(loops))))
+        for number in range(len(loops)):
+            lines = self.m1.text("cat", f"/root/load{number}.txt").splitlines()
+            print(f"load {number}: {len(lines)} requests")
+            assert [line for line in lines if line != "ok"] == []
+            assert len(lines) >= 10, "did not test"
+        assert self.containers() == before
+
+    def _journals(self) -> str:
+        return "".join(host.journal(["orchestr8-upgrade"]) for host in self.hosts.values())
+
+
+@pytest.fixture(scope="module")
+def cluster(root_of: Callable[[str], Path]) -> Iterator[Cluster]:
+    roots = {name: root_of(debian.RELEASES[number % 2]) for number, name in enumerate(HOSTS)}
+    with machines(roots, HOSTS) as hosts:
+        made = Cluster(hosts)
+        made.m1.put(dist.built(), "/root/orchestr8")
+        create = ["cluster", "create", "--masters", ",".join(MASTERS), "--workers", "m2,w1,w2"]
+        made.m1.run("/root/orchestr8", *create, timeout_seconds=_SECONDS)
+        made.m1.run("orchestr8", "cordon", "w2")
+        hosts["w2"].run("systemctl", "disable", "--now", "orchestr8-worker")
+        hosts["w2"].power_off()
+        made.m1.type("orchestr8 example | orchestr8 apply -f - --wait")
+        assert {pod["spec"]["nodeName"] for pod in made.get("get", "pods")["items"]} == {"m2", "w1"}
+        made.m1.wait_for("w2 is away", lambda: "NotReady" in made.m1.text("orchestr8", "get", "node", "w2"))
+        yield made
+
+
+def test_what_is_refused_changes_nothing(cluster: Cluster) -> None:
+    m1, w1 = cluster.m1, cluster.hosts["w1"]
+    m1.put(dist.variant(other_key=True), "/root/foreign")
+    assert "no signature of a trusted key" in cluster.upgrade("/root/foreign", code=9)
+    m1.put(dist.variant(dist.later(9), upgrades_from=dist.later(5)), "/root/far")
+    assert f"m1, m2, m3, w1: {dist.version()} is too old for" in cluster.upgrade("file:///root/far", code=4)
+    m1.put(dist.variant(failing_hosts=["w1"]), "/root/failing")
+    w1.type(_SMALL_DISK)
+    assert "w1: the disk has 20 MB free" in cluster.upgrade("/root/failing", code=4)
+    w1.run("umount", "--lazy", str(FOLDER))
+    assert "has not upgraded this cluster" in cluster.upgrade("--rollback", code=3)
+
+    plan = cluster.upgrade("/root/failing", "--dry-run")
+    leader = cluster.get("status")["leader"]
+    assert f"one at a time: {', '.join(sorted(MASTERS, key=leader.__eq__))}\n" in plan
+    assert "at a time: w1\n  when they return: w2\n" in plan
+    assert cluster.record() is None
+    for name in (*MASTERS, "w1"):
+        assert cluster.hosts[name].type(
+            f"ls {FOLDER}; find /var/lib/orchestr8 -maxdepth 2 -name 'release-*'"
+        ).split() == [
+            dist.version(),
+            "current",
+        ]
+
+
+def test_it_outlives_terminal_and_leader_stops_at_a_failing_node_and_goes_back(cluster: Cluster) -> None:
+    m1, old, new = cluster.m1, dist.version(), dist.later()
+    leader = cluster.get("status")["leader"]
+    first = next(name for name in MASTERS if name != leader)
+    with cluster.under_load(_GET_PAGES):
+        assert "paused" in cluster.upgrade("/root/failing", "--pause-after", first)
+        assert cluster.versions() == dict.fromkeys(HOSTS, old) | {first: new}
+        assert f"Upgrade to {new}: paused, 1 of 5 hosts; away: w2" in m1.text("orchestr8", "status")
+        assert cluster.record()["backup"] in m1.text("orchestr8", "backup", "list")
+
+        m1.type(f"{_DETACHED} --unit=terminal orchestr8 upgrade --resume")
+        m1.wait_for("the next master switches", lambda: "switching" in cluster.record().get("line", ""))
+        m1.run("systemctl", "stop", "terminal")
+        killed = cluster.hosts[cluster.get("status")["leader"]]
+        killed.run("systemctl", "kill", "--signal=KILL", "orchestr8-master")
+        m1.wait_for("a master answers", cluster.record)
+        said = cluster.upgrade(code=1)
+        assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); {old} was put back" in said
+        assert cluster.versions() == dict.fromkeys(HOSTS, old) | dict.fromkeys(MASTERS, new)
+        assert [cluster.switches(name) for name in (*MASTERS, "w1")] == [1, 1, 1, 1]
+        assert "orchestr8 upgrade --resume" in m1.run("orchestr8", "status").stderr
+
+        cluster.upgrade("--rollback")
+        assert cluster.versions() == dict.fromkeys(HOSTS, old)
+
+
+def test_a_version_from_the_configured_place_costs_no_request_and_no_container(cluster: Cluster) -> None:
+    m1, new = cluster.m1, dist.later(2)
+    m1.run("mkdir", "-p", f"/srv/releases/{new}")
+    m1.put(dist.variant(new), f"/srv/releases/{new}/orchestr8")
+    patch = {"spec": {"releases": {"url": "file:///srv/releases"}}}
+    m1.run("orchestr8", "patch", "clustersettings", "cluster", "--type=merge", "-p", json.dumps(patch))
+    m1.type("rm /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
+    with cluster.under_load(_GET_PAGES, _WRITE_OBJECTS):
+        assert f"every host runs {new} but w2" in cluster.upgrade(new)
+    assert cluster.versions() == dict.fromkeys(HOSTS, new) | {"w2": dist.version()}
+    assert m1.type(f"ls {FOLDER}").split() == [dist.version(), new, "current", "previous"]
+    m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")  # the new version has placed its units
+
+
+def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
+    m1, w2, old, new = cluster.m1, cluster.hosts["w2"], dist.version(), dist.later(2)
+
+    def stopped() -> str:
+        m1.wait_for("it has stopped", lambda: cluster.record().get("state") == "Stopped", _SECONDS)
+        return str(cluster.record()["message"])
+
+    def in_use() -> str:
+        return w2.text("readlink", f"{FOLDER}/current")
+
+    w2.boot()
+    w2.type(f"{_SMALL_DISK}; systemctl enable --now orchestr8-worker")
+    assert f"worker w2: {new} needs" in stopped()
+    w2.run("umount", "--lazy", str(FOLDER))
+
+    # From now on the new program does not even start on this host, and never says so.
+    w2.write(_DROP_IN, f"[Service]\nExecStartPre=/bin/sh -c '[ $$(readlink {FOLDER}/current) = {old} ] || sleep 999'\n")
+    w2.run("systemctl", "daemon-reload")
+    cluster.upgrade("--resume", "--timeout=15m", "-o", "json")
+    w2.wait_for(
+        "it is on trial", lambda: w2.shown("orchestr8-worker", "SubState") == {"SubState": "start-pre"}, _SECONDS
+    )
+    w2.type(f"mv {FOLDER}/{new}/bin {FOLDER}/{new}/away; rm {_DROP_IN}")
+    w2.power_off()
+    w2.boot()
+    assert f"the host went down before the new version was confirmed; {old} was put back" in stopped()
+    assert in_use() == old
+
+    w2.type(f"mv {FOLDER}/{new}/away {FOLDER}/{new}/bin")
+    m1.wait_for("w2 is back", lambda: "NotReady" not in m1.text("orchestr8", "get", "node", "w2"))
+    assert f"done: every host runs {new}\n" in cluster.upgrade("--resume")
+    assert cluster.versions() == dict.fromkeys(HOSTS, new)

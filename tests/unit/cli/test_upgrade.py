@@ -1,0 +1,115 @@
+"""Where `orchestr8 upgrade` takes a release from, what it prints, and its exit codes."""
+
+import functools
+import http.server
+import threading
+
+import pytest
+
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.release_source import release_file
+from orchestr8.cli.verbs import upgrade
+from orchestr8.release.file import read_manifest
+from orchestr8.release.manifest import BadRelease
+from tests import ports
+from tests.fakes.releases import small_release
+
+PATH = upgrade.PATH
+
+
+def answer(state, **more):
+    steps = [
+        {"role": "master", "name": "m1", "state": "Done" if state == "Done" else "Waiting"},
+        {"role": "worker", "name": "w1", "state": "Away"},
+    ]
+    record = {"version": "2.0", "fromVersion": "1.0", "rollback": False, "backup": "b.o8b", "line": "to 2.0: running"}
+    record |= {"state": state, "steps": steps, "message": "m1 is ill", "workersAtOnce": 3, "pauseAfter": ""}
+    return 200, {"upgrade": record, "obstacles": [], "byHand": [], "leader": "m1", **more}
+
+
+def failure(hurts):
+    return 200, {"problems": [{"reason": "R", "cause": "ill", "hurts": hurts, "remedy": "x", "severity": "failure"}]}
+
+
+@pytest.fixture
+def release(api, tmp_path, monkeypatch):
+    monkeypatch.setattr(upgrade, "_POLL_SECONDS", 0)
+    api.canned["GET", f"{PATH}/hosts"] = (200, {"obstacles": [], "byHand": []})
+    api.canned["PUT", f"{PATH}/file"] = api.canned["DELETE", f"{PATH}/file"] = (200, {})
+    api.canned["POST", f"{PATH}/start"] = answer("Running")
+    api.canned["POST", "/orchestr8/v1/doctor"] = failure("node w1")  # it is away, so this stops nothing
+    return small_release(tmp_path / "orchestr8", "2.0")
+
+
+@pytest.mark.parametrize(
+    ("state", "exit_code", "words"),
+    [
+        ("Done", 0, "m1 runs 2.0\ndone: every host runs 2.0 but w1, which gets it when it returns\n"),
+        ("Paused", 0, "paused; next: orchestr8 upgrade --resume, or --rollback\n"),
+        ("Stopped", 1, "the upgrade from 1.0 to 2.0 has stopped: m1 is ill\n"),
+    ],
+)
+def test_it_watches_to_the_end(cli, api, release, state, exit_code, words):
+    api.canned["GET", PATH] = answer(state)
+    result = cli(f"upgrade {release}")
+    assert result.exit_code == exit_code
+    assert words in result.stdout + result.stderr
+
+
+def test_a_failure_that_doctor_finds_stops_it_unless_that_is_skipped(cli, api, release):
+    api.canned["POST", "/orchestr8/v1/doctor"] = failure("master m1")
+    api.canned["GET", PATH] = answer("Done")
+    refused = cli(f"upgrade {release}")
+    assert (refused.exit_code, "master m1: ill" in refused.stderr) == (11, True)
+    assert cli(f"upgrade {release} --skip-doctor").exit_code == 0
+
+
+def test_obstacles_and_a_master_without_the_verb_are_refusals(cli, api, release):
+    api.canned["POST", f"{PATH}/start"] = answer("Running", obstacles=["m1: too old", "w1: too full"])
+    result = cli(f"upgrade {release}")
+    assert (result.exit_code, result.stderr) == (4, "error: nothing was changed:\n  m1: too old\n  w1: too full\n")
+    gone = {"kind": "Status", "reason": "NotFound", "message": "the server could not find the requested resource"}
+    api.canned["GET", f"{PATH}/hosts"] = (404, gone)
+    result = cli(f"upgrade {release}")
+    assert (result.exit_code, "orchestr8 cluster upgrade" in result.stderr) == (4, True)
+
+
+@pytest.mark.parametrize(
+    "words", ["f --rollback", "--resume --pause", "--dry-run", "--pause --dry-run", "f --timeout 5s", "f --timeout x"]
+)
+def test_options_that_do_not_go_together_are_refused(cli, words):
+    assert cli(f"upgrade {words}").exit_code == 2
+
+
+@pytest.fixture
+def releases(tmp_path):
+    """Serve a place of releases, in which 3.0 is not what its folder says."""
+    for folder, version in (("2.0+g1", "2.0+g1"), ("2.0", "2.0+g1"), ("latest", "2.0+g1"), ("3.0", "2.0+g1")):
+        (tmp_path / folder).mkdir()
+        small_release(tmp_path / folder / "orchestr8", version)
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=tmp_path)
+    with http.server.HTTPServer(("127.0.0.1", ports.free_port()), handler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
+        thread.start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+        thread.join()
+
+
+@pytest.mark.parametrize("source", ["2.0+g1", "v2.0", "latest", "{url}/2.0/orchestr8"])
+def test_a_url_or_a_version_is_downloaded_and_removed_afterwards(releases, source):
+    with release_file(source.format(url=releases), lambda: f"{releases}/") as path:
+        assert read_manifest(path).version == "2.0+g1"
+    assert not path.exists()
+
+
+def test_what_cannot_be_fetched_is_named(releases):
+    for source, place, error, words in (
+        ("3.0", releases, BadRelease, r"is version 2\.0\+g1, not 3\.0"),
+        ("4.0", releases, Failure, r"/4\.0/orchestr8: 404"),
+        ("4.0", "", Failure, "name no place of releases"),
+        ("file:///nowhere/orchestr8", "", Failure, "cannot be downloaded"),
+        (releases.replace("//", "//anna:secret@"), "", Failure, "^a URL with a user or password is not fetched$"),
+    ):
+        with pytest.raises(error, match=words), release_file(source, lambda place=place: place):
+            pass
