@@ -30,6 +30,7 @@ POD_TEMPLATE_HASH = "pod-template-hash"
 DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+DNS_ALIASES = "orchestr8.io/dns-aliases"  # of a Service: more names in its namespace, separated by commas
 
 # Types of Secrets
 TLS_SECRET = "kubernetes.io/tls"

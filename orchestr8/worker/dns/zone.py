@@ -4,6 +4,8 @@ This follows Kubernetes' "DNS-Based Service Discovery", version 1.1. ``records(n
 name, an empty mapping for a name that exists only because longer ones do, and None for a name that does not exist.
 Names are in lower case and have no dot at the end. A headless Service has the addresses of its ready endpoints. Where
 publishNotReadyAddresses says so, the endpoints controller marks the others as ready, too.
+
+Beyond the specification, an annotation gives a Service aliases: names such as ``my_db`` that no Service can have.
 """
 
 from __future__ import annotations
@@ -17,11 +19,13 @@ from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
+from orchestr8.api.well_known import DNS_ALIASES
 from orchestr8.worker.dns.base import ADDRESS
 
 SPECIFICATION = "1.1.0"
 _KINDS = ("Service", "EndpointSlice")
 _PROTOCOLS = ("_tcp", "_udp", "_sctp")
+_ALIASES_MAX = 64  # of one Service: every node keeps them all
 _FAMILIES = {4: "A", 6: "AAAA"}
 # Configurations of nginx, HAProxy and others name their resolver so. This stands in while none is stored.
 _KUBE_DNS = dns_service(ADDRESS)
@@ -48,6 +52,7 @@ class Zone:
         self._objects: dict[tuple[str, str, str], Object] = {}
         self._slices: dict[tuple[str, str], dict[str, EndpointSlice]] = {}
         self._namespaces: dict[str, int] = {}
+        self._aliased: dict[tuple[str, str], dict[str, Service]] = {}  # by namespace and alias, then by own name
         self._names_of: dict[
             str, dict[tuple[str, str, str], str]
         ] = {}  # by address, then by the object that defines the name
@@ -88,7 +93,10 @@ class Zone:
                 return {} if self._namespaces.get(namespace) else None
             case ["svc", namespace, service, *rest]:
                 service_object = self._objects.get(("Service", namespace, service))
-                return self._of_service(service_object, rest) if isinstance(service_object, Service) else None
+                own = self._of_service(service_object, rest) if isinstance(service_object, Service) else None
+                if own is None and (rest or service_object is None):
+                    return self._of_alias(namespace, ".".join((*reversed(rest), service)))
+                return own
         return None
 
     def names_of(self, address: str) -> tuple[str, ...]:
@@ -116,6 +124,12 @@ class Zone:
             case [protocol, port] if protocol in _PROTOCOLS and port.startswith("_"):
                 return self._srv(service, endpoints, protocol[1:], port[1:])
         return None
+
+    def _of_alias(self, namespace: str, alias: str) -> Records | None:
+        """Return the addresses of all Services with this alias."""
+        services = sorted(self._aliased.get((namespace, alias), {}).items())
+        records = (self._of_service(service, []) or {} for _, service in services)
+        return _addresses(str(address) for each in records for data in each.values() for address in data) or None
 
     def _srv(
         self, service: Service, endpoints: list[tuple[Endpoint, EndpointSlice]], protocol: str, port_name: str
@@ -154,6 +168,8 @@ class Zone:
             self._namespaces[namespace] = self._namespaces.get(namespace, 0) + 1
             for address in _cluster_ips(obj):
                 self._names_of.setdefault(address, {})[name] = _fqdn(obj)
+            for alias in _aliases(obj):
+                self._aliased.setdefault((namespace, alias), {})[own_name] = obj
         elif isinstance(obj, EndpointSlice):
             service = obj.metadata.labels.get(SERVICE_NAME, "")
             self._slices.setdefault((namespace, service), {})[own_name] = obj
@@ -170,6 +186,10 @@ class Zone:
             if not self._namespaces[namespace]:
                 del self._namespaces[namespace]
             addresses = _cluster_ips(obj)
+            for alias in _aliases(obj):
+                del self._aliased[(namespace, alias)][own_name]
+                if not self._aliased[(namespace, alias)]:
+                    del self._aliased[(namespace, alias)]
         elif isinstance(obj, EndpointSlice):
             parts = self._slices[(namespace, obj.metadata.labels.get(SERVICE_NAME, ""))]
             del parts[own_name]
@@ -181,6 +201,11 @@ class Zone:
             names.pop(name, None)
             if not names:
                 self._names_of.pop(address, None)
+
+
+def _aliases(service: Service) -> set[str]:
+    written = service.metadata.annotations.get(DNS_ALIASES, "").split(",", _ALIASES_MAX)[:_ALIASES_MAX]
+    return {alias.strip().lower() for alias in written} - {""}
 
 
 def _is_headless(service: Service) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from orchestr8.api.network.service import ServicePort, SliceEndpointPort
+from orchestr8.api.network.service import Service, ServicePort, SliceEndpointPort
 from orchestr8.worker.dns.zone import Records, SrvTarget, Zone
 from tests.unit.worker.dns.objects import endpoint, external, known, service, slice_of
 
@@ -136,3 +136,23 @@ def test_a_slice_that_moves_to_another_service_takes_its_endpoints_along() -> No
     zone.update(known(service("a"), service("b"), moved))
     assert zone.records("a.default.svc.cluster.local") is None
     assert zone.records("b.default.svc.cluster.local") == {"A": ("10.70.1.5",)}
+
+
+def with_aliases(plain: Service, aliases: str) -> Service:
+    metadata = msgspec.structs.replace(plain.metadata, annotations={"orchestr8.io/dns-aliases": aliases})
+    return msgspec.structs.replace(plain, metadata=metadata)
+
+
+def test_aliases_name_services_in_their_own_namespace_until_they_are_taken_away() -> None:
+    database = with_aliases(service("my-db"), "My_DB, db.internal,shared,idle")
+    others = (slice_of("my-db", endpoint("10.70.1.5")), with_aliases(service("api", "10.96.0.5"), "shared"))
+    zone = Zone()
+    zone.update(known(database, service("idle"), service("internal", "10.96.0.6"), *others))
+    for alias in ("my_db", "db.internal"):
+        assert zone.records(f"{alias}.default.svc.cluster.local") == {"A": ("10.70.1.5",)}
+    assert zone.records("shared.default.svc.cluster.local") == {"A": ("10.96.0.5", "10.70.1.5")}
+    assert zone.records("my_db.shop.svc.cluster.local") is None
+    assert zone.records("idle.default.svc.cluster.local") is None, "the name of a Service is never another's"
+    zone.update(known(service("my-db"), *others))
+    assert zone.records("my_db.default.svc.cluster.local") is None
+    assert zone.records("shared.default.svc.cluster.local") == {"A": ("10.96.0.5",)}
