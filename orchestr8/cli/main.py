@@ -45,6 +45,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "patch": ("edit", "Change some fields of objects"),
         "replace": ("create", "Replace whole objects by those in files"),
         "diff": ("diff", "Show what apply would change"),
+        "compose": ("compose", "Run a Compose or Swarm stack file, or convert it"),
         "api-resources": ("api_resources", "List the kinds that the cluster serves"),
         "api-versions": ("api_resources", "List the API versions that the cluster serves"),
         "explain": ("api_resources", "Explain a kind and its fields"),

@@ -296,10 +296,7 @@ def recognize_document(source: str, document: dict[str, Any]) -> str:
     if kind is not None:
         return ""
     if isinstance(document.get("services"), dict) and not version:
-        return (
-            f"this is a Compose file: `kompose convert -f {source} --stdout | orchestr8 apply -f -` (kompose.io) makes"
-            " Deployments and Services of it"
-        )
+        return f"this is a Compose file: `orchestr8 compose -f {source} up` runs it, `convert` makes manifests of it"
     if "name" in document and "version" in document and name == "chart.yaml":
         return f"this describes a Helm chart: `helm install NAME {folder}`"
     if name.startswith("values") and not version:

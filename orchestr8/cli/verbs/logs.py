@@ -18,7 +18,7 @@ from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
 from orchestr8.terminal_text import program_output
 
-_AT_ONCE = 20
+AT_ONCE = 20
 
 
 @click.command(
@@ -50,7 +50,7 @@ Examples:
 @click.option(
     "--prefix", is_flag=True, help="Print pod and container before each line; always on for several containers."
 )
-@click.option("--max-log-requests", "most", type=click.IntRange(min=1), default=_AT_ONCE, metavar="N", hidden=True)
+@click.option("--max-log-requests", "most", type=click.IntRange(min=1), default=AT_ONCE, metavar="N", hidden=True)
 @with_cluster
 @with_stale_option
 def logs(
@@ -84,7 +84,7 @@ def logs(
         return
     if len(sources) > most:
         raise BadRequest(f"{len(sources)} containers match, at most {most} are shown at once: narrow it with -l or -c")
-    _print_all(cluster, sources, query)
+    print_all(cluster, sources, query)
 
 
 def _pods(cluster: Cluster, what: str | None, selector: str | None) -> list[dict[str, Any]]:
@@ -134,7 +134,7 @@ def _print(cluster: Cluster, api: ApiClient, source: tuple[str, str], query: dic
         out.flush()
 
 
-def _print_all(cluster: Cluster, sources: list[tuple[str, str]], query: dict[str, Any]) -> None:
+def print_all(cluster: Cluster, sources: list[tuple[str, str]], query: dict[str, Any]) -> None:
     """Print several logs at once, each over its own connection. One that fails does not end the others."""
     failed: list[Failure] = []
 

@@ -79,7 +79,7 @@ def test_two_escapes_of_json_are_one_character():
 
 
 STRANGERS = {
-    "compose.yaml": ("services:\n  web: {image: nginx}\n", "Compose file: `kompose convert -f compose.yaml"),
+    "compose.yaml": ("services:\n  web: {image: nginx}\n", "Compose file: `orchestr8 compose -f compose.yaml up"),
     "shop/kustomization.yaml": ("resources: [web.yaml]\n", "`orchestr8 kubectl kustomize shop |"),
     "k.yaml": ("apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n", "kubectl kustomize"),
     "chart/Chart.yaml": ("apiVersion: v2\nname: web\nversion: 1.0.0\n", "`helm install NAME chart`"),

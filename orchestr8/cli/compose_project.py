@@ -1,0 +1,307 @@
+"""Make the objects of a Compose project in a cluster what its files say, and remove them.
+
+An object is the project's if it has the project's label. No other is ever changed or deleted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import time
+from collections.abc import Iterable
+from pathlib import Path
+
+import click
+
+from orchestr8.api.status import document_is_ready
+from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.cli import files, output
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.failures import NOT_FOUND, TIMED_OUT, Failure
+from orchestr8.cli.rollouts import PodProblemFinder, rollout_progress
+from orchestr8.cli.verbs.apply import apply_manifest
+from orchestr8.cli.verbs.delete import wait_gone
+from orchestr8.cli.verbs.rollout import wait_rolled_out
+from orchestr8.client.manifests import Manifest
+from orchestr8.client.resources import Resource
+from orchestr8.compose.convert import BIND_NODE, NO_NODE, Conversion, ExternalObject
+from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, SERVICE_LABEL, Object, label_value
+from orchestr8.compose.project import Project
+from orchestr8.compose.workloads import SPEC_DIGEST
+from orchestr8.errors import AlreadyExists, Forbidden, NotFound, Orchestr8Error
+
+WORKLOADS = ("Deployment", "DaemonSet", "Job")
+CLAIM = "PersistentVolumeClaim"
+# In the order of deleting: a pod keeps its policy and its files until it has ended.
+KINDS = (*WORKLOADS, "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
+_IDS = {"bootID": Path("/proc/sys/kernel/random/boot_id"), "machineID": Path("/etc/machine-id")}  # of a node
+_CONFLICT = 4
+_POLL_SECONDS = 0.3
+_COMPLETED, _HEALTHY, _STARTED = "service_completed_successfully", "service_healthy", "service_started"
+
+
+def service_of(document: Object) -> str:
+    return str((document["metadata"].get("labels") or {}).get(SERVICE_LABEL, ""))
+
+
+def _key(document: Object) -> tuple[str, str]:
+    return document["kind"], document["metadata"]["name"]
+
+
+def _annotation(document: Object, name: str) -> str:
+    return str((document["metadata"].get("annotations") or {}).get(name, ""))
+
+
+class ProjectObjects:
+    """Find and delete the objects of a project in the cluster's namespace."""
+
+    def __init__(self, cluster: Cluster, project: str) -> None:
+        self.cluster = cluster
+        self.selector = f"{PROJECT_LABEL}={label_value(project)}"
+
+    def resource(self, kind: str) -> Resource:
+        resource = self.cluster.by_kind(API_VERSIONS.get(kind, "v1"), kind)
+        if resource is None:
+            raise NotFound(f"this cluster serves no {kind}")
+        return resource
+
+    def ref(self, kind: str, name: str) -> ResourceRef:
+        return ResourceRef(self.resource(kind), name, self.cluster.namespace)
+
+    def get(self, kind: str, name: str) -> Object | None:
+        """Return the object of this name, whoever's it is."""
+        try:
+            return self.cluster.get(self.ref(kind, name))
+        except NotFound:
+            return None
+
+    def of_kinds(self, *kinds: str) -> list[Object]:
+        """Return what the project has of these kinds. What a controller made goes with its owner, and is left out."""
+        return [
+            each
+            for kind in kinds
+            for each in self.cluster.list(self.resource(kind), self.cluster.namespace, labelSelector=self.selector)
+            if kind == "Pod" or not each["metadata"].get("ownerReferences")
+        ]
+
+    def delete(self, documents: Iterable[Object], deadline: float, *, dry_run: bool = False) -> None:
+        """Delete objects and wait until they are gone: first the workloads with their pods, then the rest."""
+        documents = list(documents)
+        for are_workloads in (True, False):
+            deleted = []
+            for each in (each for each in documents if (each["kind"] in WORKLOADS) == are_workloads):
+                item, uid = self.ref(*_key(each)), each["metadata"]["uid"]
+                if not dry_run:
+                    policy = "Foreground" if are_workloads else "Background"
+                    options = {"propagationPolicy": policy, "preconditions": {"uid": uid}}
+                    with contextlib.suppress(NotFound):
+                        self.cluster.api.request("DELETE", self.cluster.path(item), options)
+                    deleted.append((item, uid))
+                click.echo(f"{item.text} deleted" + (" (dry run)" if dry_run else ""))
+            wait_gone(self.cluster, deleted, deadline)
+
+    def bind_node(self, asked: str | None) -> str:
+        """Return the node that has the sources of bind mounts, "" if there is none.
+
+        Unless one is asked for, it stays the one of the last time, so that pods never leave their data behind.
+        """
+        earlier = (_annotation(each, BIND_NODE) for each in self.of_kinds(*WORKLOADS))
+        node = asked or next(filter(None, earlier), "") or self._this_node()
+        if asked and asked != NO_NODE:
+            with contextlib.suppress(Forbidden):
+                self.cluster.get(self.ref("Node", asked))
+        return "" if node == NO_NODE else node
+
+    def _this_node(self) -> str:
+        """Return the node that this machine is, "" if it is none or the user may not know."""
+        try:
+            here = [path.read_text().strip() if path.exists() else "" for path in _IDS.values()]
+            nodes = list(self.cluster.list(self.resource("Node"), None))
+        except (OSError, Forbidden):
+            return ""
+        names = [
+            node["metadata"]["labels"][HOSTNAME_LABEL]
+            for node in nodes
+            if [node.get("status", {}).get("nodeInfo", {}).get(key, "") for key in _IDS] == here and any(here)
+        ]
+        if len(names) > 1:  # nodes in containers of one machine
+            names = [name for name in names if name == socket.gethostname()]
+        return names[0] if names else ""
+
+
+class Up:
+    """Apply the objects of a project, each service when what it depends on is there."""
+
+    def __init__(self, objects: ProjectObjects, project: Project, conversion: Conversion, wait_seconds: float) -> None:
+        self._objects, self._cluster = objects, objects.cluster
+        self._project, self._conversion = project, conversion
+        self._deadline = time.monotonic() + wait_seconds
+        self._live = {_key(each): each for each in objects.of_kinds(*KINDS)}
+        self._reached: set[tuple[str, str]] = set()
+
+    def run(self, *, remove_orphans: bool, dry_run: bool) -> None:
+        """Check everything, then change what differs, and wait until every service runs."""
+        for external in self._conversion.externals:
+            self._need(external)
+        for each in self._conversion.objects:
+            self._must_be_own(each)
+        has_namespace = self._make_namespace(dry_run)
+        # A claim that is there stays as it is: somebody may have let it grow.
+        claims = [each for each in self._conversion.claims if _key(each) not in self._live]
+        services = self._conversion.services
+        for each in (*claims, *(each for objects in services.values() for each in objects)):
+            is_checked = has_namespace and not self._is_outdated_job(each)
+            verb = self._apply(each, dry_run=True) if is_checked else "created"
+            if dry_run:
+                click.echo(f"{self._objects.ref(*_key(each)).text} {verb} (dry run)")
+        leftovers = self._leftovers(remove_orphans)
+        if dry_run:
+            self._objects.delete(leftovers, self._deadline, dry_run=True)
+            return
+        self._objects.delete([each for each in leftovers if not self._is_of_running(each)], self._deadline)
+        self._apply_all(claims)
+        # Names come first: a server may well look for one that it does not depend on.
+        self._apply_all(each for objects in services.values() for each in objects if each["kind"] == "Service")
+        for name, objects in services.items():
+            self._wait_for_dependencies(name)
+            self._start(objects, [each for each in leftovers if service_of(each) == label_value(name)])
+        for name in services:
+            self._wait(name, _HEALTHY)
+
+    def _need(self, external: ExternalObject) -> None:
+        found = self._objects.get(external.kind, external.name)
+        if found and (not external.item or external.item in {**found.get("data", {}), **found.get("binaryData", {})}):
+            return
+        namespace = self._cluster.namespace
+        verb = {"Secret": "secret generic", "ConfigMap": "configmap"}.get(external.kind)
+        hint = f"orchestr8 create {verb} {external.name} -n {namespace} --from-file={external.item}=FILE"
+        hint = hint if verb else f"make that claim in namespace {namespace}, or take `external` out"
+        with contextlib.suppress(Forbidden):
+            if self._objects.get("Namespace", namespace) is None:
+                hint = f"orchestr8 create namespace {namespace}; {hint}"
+        lack = f"has no key {external.item}" if found else "does not exist"
+        raise Failure(f"{external.key} is external, and the {external.kind} {external.name} {lack}", hint, NOT_FOUND)
+
+    def _must_be_own(self, document: Object) -> None:
+        kind, name = _key(document)
+        if (kind, name) not in self._live and self._objects.get(kind, name):
+            raise Failure(
+                f"namespace {self._cluster.namespace} has a {kind} {name} that is not of project {self._project.name}",
+                "choose another namespace with -n" + (", or say `external: true`" if kind == CLAIM else ""),
+                _CONFLICT,
+            )
+
+    def _make_namespace(self, dry_run: bool) -> bool:
+        """Make the namespace if it is missing, and return whether it is there."""
+        name = self._cluster.namespace
+        try:
+            if self._objects.get("Namespace", name):
+                return True
+        except Forbidden:
+            return True  # whoever may not look at it may not make it either
+        if not dry_run:
+            with contextlib.suppress(AlreadyExists):
+                body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
+                self._cluster.api.request("POST", self._objects.resource("Namespace").path(None), body)
+        click.echo(f"namespace/{name} created" + (" (dry run)" if dry_run else ""))
+        return not dry_run
+
+    def _is_outdated_job(self, document: Object) -> bool:
+        """Return whether a Job must be made anew, because it has changed or failed."""
+        live = self._live.get(_key(document))
+        if live is None or live["kind"] != "Job":
+            return False
+        conditions = live.get("status", {}).get("conditions") or ()
+        has_failed = any((each["type"], each["status"]) == ("Failed", "True") for each in conditions)
+        return has_failed or _annotation(live, SPEC_DIGEST) != _annotation(document, SPEC_DIGEST)
+
+    def _is_of_running(self, document: Object) -> bool:
+        return service_of(document) in map(label_value, self._project.services)
+
+    def _leftovers(self, remove_orphans: bool) -> list[Object]:
+        """Return what the services no longer need, and if asked what is left of those that the files no longer have."""
+        wanted = {_key(each) for each in self._conversion.objects}
+        unwanted = [each for key, each in self._live.items() if key not in wanted and each["kind"] != CLAIM]
+        known = {"", *map(label_value, self._project.all_services)}
+        orphans = [each for each in unwanted if service_of(each) not in known]
+        if orphans and not remove_orphans:
+            names = ", ".join(sorted({service_of(each) for each in orphans}))
+            output.print_warnings([f"{names}: no longer in the files, and left running; --remove-orphans removes it"])
+        return [each for each in unwanted if self._is_of_running(each)] + (orphans if remove_orphans else [])
+
+    def _start(self, objects: list[Object], leftovers: list[Object]) -> None:
+        replaced = [each for each in leftovers if each["kind"] in WORKLOADS]
+        if self._is_outdated_job(objects[-1]):
+            replaced.append(self._live[_key(objects[-1])])
+        self._objects.delete(replaced, self._deadline)
+        self._apply_all(each for each in objects if each["kind"] != "Service")
+        self._objects.delete([each for each in leftovers if each["kind"] not in WORKLOADS], self._deadline)
+
+    def _apply_all(self, documents: Iterable[Object]) -> None:
+        for each in documents:
+            click.echo(f"{self._objects.ref(*_key(each)).text} {self._apply(each, dry_run=False)}")
+
+    def _apply(self, document: Object, *, dry_run: bool) -> str:
+        manifest = Manifest(f"{self._project.where}: {' '.join(_key(document))}", document)
+        try:
+            result = apply_manifest(self._cluster.api, files.place(self._cluster, manifest), dry_run=dry_run)
+        except Orchestr8Error as error:
+            raise files.manifest_failure(manifest, error) from error
+        if dry_run:  # everything is tried first, so this shows each warning once
+            output.print_warnings(result.warnings)
+        return result.verb
+
+    def _wait_for_dependencies(self, name: str) -> None:
+        for other, dependency in self._project.services[name]["depends_on"].items():
+            try:
+                if other in self._project.services:
+                    self._wait(other, dependency["condition"])
+            except Failure as failure:
+                if dependency["required"]:
+                    message = f"{name} was not started or updated, it depends on {other}: {failure.message}"
+                    raise Failure(message, failure.hint, failure.exit_code) from failure
+                output.print_warnings([f"{name} goes on without {other}: {failure.message}"])
+
+    def _wait(self, name: str, condition: str) -> None:
+        if (name, condition) in self._reached:
+            return
+        item = self._objects.ref(*_key(self._conversion.services[name][-1]))
+        try:
+            # A Job may be a server that is not to be restarted, so its end is awaited only if somebody asks for that.
+            if condition == _STARTED or (item.resource.kind == "Job" and condition != _COMPLETED):
+                self._wait_for_a_pod(name, item, must_be_ready=condition == _HEALTHY)
+            else:
+                wait_rolled_out(self._cluster, item, item.namespace, self._deadline - time.monotonic())
+        except Failure as failure:
+            if item.resource.kind == "Deployment" and any(map(_has_succeeded_before, self._pods(name))):
+                hint = 'a service that is meant to end says `restart: "no"`'
+                raise Failure(f"{name} ends by itself and is started again", hint, failure.exit_code) from failure
+            raise
+        self._reached.add((name, condition))
+
+    def _wait_for_a_pod(self, name: str, item: ResourceRef, *, must_be_ready: bool) -> None:
+        finder = PodProblemFinder(self._cluster)
+        with output.ProgressLine() as progress:
+            while not rollout_progress(workload := self._cluster.get(item))[0]:
+                if any(map(document_is_ready if must_be_ready else _has_started, self._pods(name))):
+                    return
+                is_late = time.monotonic() >= self._deadline
+                finder.look(workload, at_once=is_late)
+                problem = finder.problem or {"cause": "no pod runs yet", "remedy": "orchestr8 compose ps"}
+                if is_late or finder.is_hopeless:
+                    raise Failure(f"{item.text}: {problem['cause']}", problem["remedy"], TIMED_OUT if is_late else 1)
+                progress.update(f"{item.text}: {problem['cause']}")
+                time.sleep(_POLL_SECONDS)
+
+    def _pods(self, name: str) -> list[Object]:
+        pods = (pod for pod in self._objects.of_kinds("Pod") if service_of(pod) == label_value(name))
+        return [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+
+
+def _has_started(pod: Object) -> bool:
+    return pod.get("status", {}).get("phase") in ("Running", "Succeeded")
+
+
+def _has_succeeded_before(pod: Object) -> bool:
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return any((each.get("lastState") or {}).get("terminated", {}).get("exitCode") == 0 for each in statuses)

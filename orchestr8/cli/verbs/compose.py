@@ -1,0 +1,259 @@
+"""Run Compose files, for `orchestr8 compose` (docs/reference/compose.md)."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+import click
+
+from orchestr8.api.status import document_is_ready
+from orchestr8.cli import output
+from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
+from orchestr8.cli.compose_project import CLAIM, KINDS, ProjectObjects, Up, service_of
+from orchestr8.cli.options import option_value, with_cluster_options
+from orchestr8.cli.verbs.logs import AT_ONCE, print_all
+from orchestr8.compose import convert as converter
+from orchestr8.compose.files import Options, ProjectFiles
+from orchestr8.compose.objects import Object, label_value, object_name
+from orchestr8.compose.project import load, read_local
+from orchestr8.compose.storage import BindSources
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.names import host_port
+
+
+def _with_project_options(*file_flags: str, hidden: bool = True) -> Callable[[F], F]:
+    """Add the options that choose a project. They stand before the verb, as with Docker, or behind it."""
+
+    def with_options(command: F) -> F:
+        for names, metavar, multiple, text in (
+            (("--project-directory", "folder"), "FOLDER", False, "Where paths begin; default: the first file's."),
+            (("--env-file", "env_files"), "FILE", True, "Variables for the files; default: .env."),
+            (("--profile", "profiles"), "NAME", True, "Also run the services of this profile."),
+            (("-p", "--project-name", "project"), "NAME", False, "Name of the project; default: that of its folder."),
+            ((*file_flags, "--file", "files"), "FILE", True, "Compose file; later ones override earlier ones."),
+        ):
+            option = click.option(*names, metavar=metavar, multiple=multiple, hidden=hidden, help=text)
+            command = option(command)
+        return command
+
+    return with_options
+
+
+def _options() -> Options:
+    files, env_files, profiles = (option_value(name) or () for name in ("files", "env_files", "profiles"))
+    return Options(files, option_value("project"), option_value("folder"), env_files, profiles, os.environ)
+
+
+def _objects_of(cluster: Cluster, project: str = "") -> ProjectObjects:
+    """Return the project's objects, and make its namespace the cluster's."""
+    project = project or ProjectFiles(_options()).name
+    cluster.namespace = cluster.namespace_asked or object_name(project)
+    return ProjectObjects(cluster, project)
+
+
+_services = click.argument("services", nargs=-1, metavar="[SERVICE...]")
+_timeout = click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait.")
+_dry_run = click.option("--dry-run", is_flag=True, help="Say what would change, and change nothing.")
+
+
+@click.group(
+    epilog="""\b
+Examples:
+  orchestr8 compose up                            compose.yaml of this folder, and wait until it runs
+  orchestr8 compose -f a.yaml -f b.yaml up web    one service of two files, with what it depends on
+  orchestr8 compose ps                            its pods, and where they are reached
+  orchestr8 compose logs -f web
+  orchestr8 compose down                          remove it, and keep its volumes
+  orchestr8 compose convert > app.yaml            its objects, for `orchestr8 apply -f`
+"""
+)
+@_with_project_options("-f", hidden=False)
+@with_cluster_options(hidden=True)
+def compose(**_: Any) -> None:
+    """Run a Compose or Swarm stack file, in a namespace with the project's name."""
+
+
+@compose.command(epilog="Example: orchestr8 compose --profile debug up --remove-orphans")
+@_services
+@click.option("-d", "--detach", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@click.option("--wait", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@click.option("--remove-orphans", is_flag=True, help="Remove services that the files no longer have.")
+@click.option(
+    "--bind-node",
+    metavar="NODE",
+    help="Node that has the folders of bind mounts, or `none` to copy them; default: as before, else this machine.",
+)
+@_dry_run
+@_timeout
+@_with_project_options("-f")
+@with_cluster
+def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **options: Any) -> None:
+    """Create or update the services, and wait until they run."""
+    wait_seconds = duration_seconds(timeout)
+    project = load(_options(), services)
+    objects = _objects_of(cluster, project.name)
+    conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
+    output.print_warnings(conversion.warnings)
+    Up(objects, project, conversion, wait_seconds).run(
+        remove_orphans=options["remove_orphans"], dry_run=options["dry_run"]
+    )
+    if not options["dry_run"]:
+        _show_pods(objects, services)
+
+
+@compose.command(epilog="Example: orchestr8 compose ps web")
+@_services
+@click.option("-a", "--all", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@_with_project_options("-f")
+@with_cluster
+def ps(cluster: Cluster, services: tuple[str, ...], **_: Any) -> None:
+    """List the project's pods, and where they are reached."""
+    _show_pods(_objects_of(cluster), services)
+
+
+@compose.command(epilog="Example: orchestr8 compose logs -f --tail 20 web db")
+@_services
+@click.option("-f", "--follow", is_flag=True, help="Keep printing new lines of the pods that run now.")
+@click.option("--tail", type=click.IntRange(min=0), metavar="N", help="Print only the last N lines of each pod.")
+@click.option("--since", metavar="TIME", help="Print only lines of the last 5m, 1h ...")
+@click.option("-t", "--timestamps", is_flag=True, help="Print the time of each line.")
+@_with_project_options()
+@with_cluster
+def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **options: Any) -> None:
+    """Print the logs of the services, each line with its pod."""
+    pods = _pods(_objects_of(cluster), services)
+    if not pods:
+        raise NotFound(f"the project has no pods in namespace {cluster.namespace}: `orchestr8 compose up` starts it")
+    if options["follow"] and len(pods) > AT_ONCE:
+        raise BadRequest(f"there are {len(pods)} pods, at most {AT_ONCE} are followed at once: name some services")
+    query = {
+        "follow": options["follow"],
+        "tailLines": options["tail"],
+        "sinceSeconds": int(duration_seconds(since)) if since else None,
+        "timestamps": options["timestamps"],
+    }
+    sources = [(pod["metadata"]["name"], pod["spec"]["containers"][0]["name"]) for pod in pods]
+    for start in range(0, len(sources), AT_ONCE):
+        print_all(cluster, sources[start : start + AT_ONCE], query)
+
+
+@compose.command(epilog="Example: orchestr8 compose down -v")
+@_services
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes, with their data.")
+@click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for Docker's sake; always on.")
+@_dry_run
+@_timeout
+@_with_project_options("-f")
+@with_cluster
+def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: str, dry_run: bool, **_: Any) -> None:
+    """Remove the project, or some of its services. Volumes stay."""
+    deadline = time.monotonic() + duration_seconds(timeout)
+    objects = _objects_of(cluster)
+    found = _of_services(objects.of_kinds(*KINDS), services)
+    kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
+    objects.delete([each for each in found if each not in kept], deadline, dry_run=dry_run)
+    if kept:
+        click.echo(f"volumes kept: {', '.join(each['metadata']['name'] for each in kept)} (-v deletes them)")
+    if not found:
+        click.echo(f"The project has nothing in namespace {cluster.namespace}.", err=True)
+
+
+@compose.command(epilog="Example: orchestr8 compose -f stack.yaml -p shop convert | orchestr8 apply -f -")
+@_services
+@click.option("--bind-node", metavar="NODE", help="Node that has the folders of bind mounts; default: copy them.")
+@click.option("-o", "--output", "output_format", type=click.Choice(("yaml", "json")), default="yaml", help="Format.")
+@_with_project_options("-f")
+@with_cluster_options()
+def convert(services: tuple[str, ...], bind_node: str | None, output_format: str, **_: Any) -> None:
+    """Print the project as Kubernetes objects, secrets included. Needs no cluster."""
+    with reporting_errors():
+        project = load(_options(), services)
+        node = "" if bind_node in (None, converter.NO_NODE) else str(bind_node)
+        conversion = converter.convert(project, BindSources(node, read_local))
+    output.print_warnings(conversion.warnings)
+    if waiting := [f"services.{name}.depends_on" for name, each in project.services.items() if each["depends_on"]]:
+        output.print_warnings([f"{', '.join(waiting)}: `apply` starts all at once, only `compose up` keeps the order"])
+    for each in conversion.externals:
+        key = f" with the key {each.item}" if each.item else ""
+        output.print_warnings([f"{each.key}.external: the {each.kind} {each.name} must exist{key}"])
+    namespace = option_value("namespace") or object_name(project.name)
+    documents = [each | {"metadata": each["metadata"] | {"namespace": namespace}} for each in conversion.objects]
+    if not option_value("namespace"):
+        documents.insert(0, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
+    if output_format == "json":
+        output.show_json({"apiVersion": "v1", "kind": "List", "items": documents})
+        return
+    for document in documents:
+        click.echo("---")
+        output.show_yaml(document)
+
+
+def _of_services(documents: list[Object], services: Sequence[str]) -> list[Object]:
+    """Return the objects of these services, or all if none is named. Raises NotFound."""
+    present = sorted({service_of(each) for each in documents} - {""})
+    for name in services:
+        if label_value(name) not in present:
+            raise NotFound(
+                f"the project runs no service {name!r}" + (f", only {', '.join(present)}" if present else "")
+            )
+    return [each for each in documents if not services or service_of(each) in map(label_value, services)]
+
+
+def _pods(objects: ProjectObjects, services: Sequence[str]) -> list[Object]:
+    return sorted(_of_services(objects.of_kinds("Pod"), services), key=service_of)
+
+
+def _show_pods(objects: ProjectObjects, services: Sequence[str]) -> None:
+    pods, published = _pods(objects, services), objects.of_kinds("Service")
+    if not pods:
+        click.echo(f"The project has no pods in namespace {objects.cluster.namespace}.", err=True)
+        return
+    output.TextTable(("service", "pod", "status", "restarts", "node", "ports")).show(
+        (
+            service_of(pod),
+            pod["metadata"]["name"],
+            _status(pod),
+            _container_status(pod).get("restartCount", 0),
+            pod["spec"].get("nodeName"),
+            ", ".join(_ports(pod, published)),
+        )
+        for pod in pods
+    )
+
+
+def _container_status(pod: Object) -> Object:
+    return next(iter(pod.get("status", {}).get("containerStatuses") or ()), {})
+
+
+def _status(pod: Object) -> str:
+    if pod["metadata"].get("deletionTimestamp"):
+        return "Terminating"
+    status = _container_status(pod)
+    state = status.get("state") or {}
+    if "terminated" in state:
+        return f"Exited ({state['terminated'].get('exitCode', 0)})"
+    if "running" not in state:
+        return str(state.get("waiting", {}).get("reason") or pod.get("status", {}).get("phase", "Pending"))
+    if "readinessProbe" not in pod["spec"]["containers"][0]:
+        return "Running"
+    return f"Running ({'healthy' if document_is_ready(pod) else 'unhealthy' if status.get('started') else 'starting'})"
+
+
+def _ports(pod: Object, services: list[Object]) -> Iterator[str]:
+    """Yield where a pod is reached from outside, as ``ADDRESS:PORT->TARGET/tcp``."""
+    host = pod.get("status", {}).get("hostIP") or "<pending>"
+    for port in pod["spec"]["containers"][0].get("ports") or ():
+        yield _port(port.get("hostIP") or host, port.get("hostPort"), port["containerPort"], port["protocol"])
+    for service in (each for each in services if service_of(each) == service_of(pod)):
+        addresses = [each["ip"] for each in service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()]
+        address = host if host in addresses else next(iter(addresses), "<pending>")
+        for port in service["spec"].get("ports") or ():
+            place = (host, port["nodePort"]) if port.get("nodePort") else (address, port["port"])
+            yield _port(*place, port["targetPort"], port["protocol"])
+
+
+def _port(address: str, number: int, target: int, protocol: str) -> str:
+    return f"{host_port(address, number)}->{target}/{protocol.lower()}"

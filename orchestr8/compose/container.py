@@ -1,0 +1,238 @@
+"""Convert what a service says of its process: image, command, variables, health, resources and rights. Pure."""
+
+from __future__ import annotations
+
+import re
+import signal
+from typing import Any
+
+from orchestr8.api import quantity, syntax
+from orchestr8.api.images import names as image_names
+from orchestr8.api.pods.confinement import is_safe_sysctl
+from orchestr8.compose import values
+from orchestr8.compose.objects import Notes, Object, filled, object_name
+from orchestr8.compose.project import Service
+
+_HEALTH_SECONDS, _START_INTERVAL_SECONDS, _RETRIES = 30, 5, 3  # Docker's defaults
+_STOP_SECONDS = 10
+_NEVER = 2**31 - 1  # as a failureThreshold: Compose does not restart what is unhealthy
+_PULL_POLICIES = {"": "IfNotPresent", "missing": "IfNotPresent", "if_not_present": "IfNotPresent"} | {
+    "always": "Always",
+    "never": "Never",
+    "build": "IfNotPresent",
+}
+_GPU_RESOURCES = {"": "nvidia.com/gpu", "nvidia": "nvidia.com/gpu", "amd": "amd.com/gpu"}
+_UNCONFINED = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}
+
+
+def container(project: str, name: str, service: Service, notes: Notes) -> Object:
+    """Return the container without its mounts and ports."""
+    return filled(
+        name=object_name(name),
+        **_image(project, name, service, notes),
+        **_command(service, notes),
+        workingDir=service.get("working_dir"),
+        env=[{"name": key, "value": as_text(value)} for key, value in _environment(service, notes).items()],
+        stdin=service.get("stdin_open") or None,
+        tty=service.get("tty") or None,
+        **probes(service),
+        lifecycle=_lifecycle(service, notes),
+        resources=_resources(service, notes),
+        securityContext=_rights(service, notes),
+    )
+
+
+def pod_fields(service: Service, notes: Notes) -> Object:
+    """Return what of the process is set for the pod as a whole."""
+    for key, possible in (("pid", ("host",)), ("ipc", ("host", "private", "shareable", "none"))):
+        if service.get(key) and service[key] not in possible:
+            notes.refuse(key, "services are pods of their own, which share no namespace but the host's")
+    groups = [_id("group_add", each, notes) for each in service.get("group_add", ())]
+    sysctls = [{"name": key, "value": value or ""} for key, value in service.get("sysctls", {}).items()]
+    for each in sysctls:
+        if not is_safe_sysctl(each["name"]):
+            notes.refuse(f"sysctls.{each['name']}", "a pod may set only Kubernetes' safe sysctls")
+    return filled(
+        # Variables such as DB_PORT=tcp://... would take the place of those that images read.
+        enableServiceLinks=False,
+        automountServiceAccountToken=False,
+        terminationGracePeriodSeconds=service.get("stop_grace_period", _STOP_SECONDS),
+        hostPID=service.get("pid") == "host" or None,
+        hostIPC=service.get("ipc") == "host" or None,
+        # The sandbox's own process is then the first one, and reaps.
+        shareProcessNamespace=(service.get("init") and service.get("pid") != "host") or None,
+        securityContext=filled(supplementalGroups=groups, sysctls=sysctls),
+        os={"name": "linux"} if service.get("stop_signal") else None,  # stopSignal needs it
+    )
+
+
+def as_text(text: str) -> str:
+    """Return a word or value so that it arrives as it is: a node replaces ``$(NAME)`` and ``$$`` in them."""
+    return re.sub(r"\$(?=[$(])", "$$", text)
+
+
+def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
+    policy = service.get("pull_policy", "")
+    if policy not in _PULL_POLICIES:
+        notes.ignore("pull_policy", "an image is pulled when it is missing, or with `always`")
+    image = service.get("image")
+    if "build" in service:
+        if not image:
+            image, policy = f"localhost/{object_name(project, name)}:latest", "never"
+        notes.warn(
+            "build",
+            f"nothing is built: `podman build -t {image} FOLDER`, `podman save -o image.tar {image}` and"
+            " `orchestr8 image load image.tar` bring the image to the nodes",
+        )
+    try:
+        image_names.complete(image or "")
+    except image_names.InvalidImageName:
+        notes.refuse("image", f"{image!r} is no image's name; is a variable in it empty?" if image else "it is missing")
+    return {"image": image, "imagePullPolicy": _PULL_POLICIES.get(policy, "IfNotPresent")}
+
+
+def command_words(key: str, command: str | list[str] | None, notes: Notes) -> list[str] | None:
+    if not isinstance(command, str):
+        return command
+    words, rest = values.words(command)
+    if rest:
+        notes.warn(key, f"it ends before {rest[:30]!r}, as under Docker: no shell reads it; write sh -c '...'")
+    return words
+
+
+def _command(service: Service, notes: Notes) -> Object:
+    entrypoint, command = (command_words(key, service.get(key), notes) for key in ("entrypoint", "command"))
+    if entrypoint in ([], [""]):
+        entrypoint, command = command, None
+        if not entrypoint:
+            notes.refuse("entrypoint", "an empty one needs a command")
+    elif command == [] and entrypoint is None:
+        notes.ignore("command", "an empty one leaves the image's in place; give the entrypoint too")
+    return {"command": [as_text(word) for word in entrypoint or ()], "args": [as_text(word) for word in command or ()]}
+
+
+def _environment(service: Service, notes: Notes) -> dict[str, str]:
+    environment: dict[str, str] = service["environment"]
+    for key, value in environment.items():
+        if problem := syntax.env_name(key):
+            notes.refuse(f"environment.{key}", problem)
+        if "{{." in value:
+            notes.warn(f"environment.{key}", "it stays as it is written: Swarm's templates are not filled in")
+    return dict(sorted(environment.items()))
+
+
+def probes(service: Service) -> Object:
+    """Return the health check as probes that decide whether the pod is ready, and never restart it."""
+    check = service.get("healthcheck", {})
+    kind, *words = check.get("test") or ["NONE"]
+    if check.get("disable") or kind == "NONE":
+        return {}
+    probe: Object = {
+        "exec": {"command": words if kind == "CMD" else ["/bin/sh", "-c", *words]},
+        "timeoutSeconds": check.get("timeout") or _HEALTH_SECONDS,
+        "periodSeconds": check.get("interval") or _HEALTH_SECONDS,
+        "failureThreshold": check.get("retries") or _RETRIES,
+    }
+    starting = min(check.get("start_interval") or _START_INTERVAL_SECONDS, probe["periodSeconds"])
+    if starting == probe["periodSeconds"]:
+        return {"readinessProbe": probe}
+    return {"readinessProbe": probe, "startupProbe": probe | {"periodSeconds": starting, "failureThreshold": _NEVER}}
+
+
+def _lifecycle(service: Service, notes: Notes) -> Object:
+    lifecycle: Object = {}
+    for key, field in (("post_start", "postStart"), ("pre_stop", "preStop")):
+        if len(hooks := service.get(key, ())) > 1:
+            notes.refuse(key, "a container has one such hook: join them with sh -c")
+        elif hooks:
+            lifecycle[field] = {"exec": {"command": command_words(key, hooks[0]["command"], notes)}}
+    if written := service.get("stop_signal"):
+        known = {key: each.name for each in signal.Signals for key in (each.name, each.name[3:], str(each.value))}
+        if written.upper() not in known:
+            notes.refuse("stop_signal", f"{written!r} is none of the signals such as SIGINT or SIGQUIT")
+        lifecycle["stopSignal"] = known.get(written.upper())
+    if service.get("healthcheck") and not {"test", "disable"} & set(service["healthcheck"]):
+        notes.ignore("healthcheck", "the image's own check is not run: write its `test` here")
+    return lifecycle
+
+
+def _resources(service: Service, notes: Notes) -> Object:
+    written = service.get("deploy", {}).get("resources", {})
+    limited = {"cpus": service.get("cpus"), "memory": service.get("mem_limit"), **written.get("limits", {})}
+    reserved = {"memory": service.get("mem_reservation"), **written.get("reservations", {})}
+    for key in ("cpus", "memory"):
+        if limited[key] and (reserved.get(key) or 0) > limited[key]:
+            notes.refuse(f"deploy.resources.reservations.{key}", "it is more than the limit")
+    limits = _amounts(limited)
+    # Kubernetes takes a limit for the request too, which would keep pods off a node that has room for them.
+    requests = dict.fromkeys(limits, "0") | _amounts(reserved)
+    for each in reserved.get("generic_resources", ()):
+        kind, count = each["discrete_resource_spec"]["kind"], each["discrete_resource_spec"]["value"]
+        if "/" not in kind:
+            notes.refuse("deploy.resources.reservations.generic_resources", f"name {kind!r} as in nvidia.com/gpu")
+        limits[kind] = str(count)
+    for key, requested in (
+        ("gpus", service.get("gpus")),
+        ("deploy.resources.reservations.devices", reserved.get("devices")),
+    ):
+        for each in requested or ():
+            limits |= _gpus(key, each, notes)
+    return filled(limits=limits, requests=requests)
+
+
+def _amounts(written: dict[str, Any]) -> dict[str, str]:
+    cpus, memory = written.get("cpus"), written.get("memory")
+    return filled(
+        cpu=quantity.format_cpu(max(1, round(cpus * 1000))) if cpus else None,
+        memory=quantity.format_bytes(memory) if memory else None,
+    )
+
+
+def _gpus(key: str, request: Object, notes: Notes) -> dict[str, str]:
+    driver, count = request.get("driver", ""), request.get("count", "all")
+    if driver not in _GPU_RESOURCES or (not driver and "gpu" not in request.get("capabilities", ["gpu"])):
+        notes.refuse(key, "only GPUs of nvidia and amd are known by name: ask for others in generic_resources")
+        return {}
+    if not count.isdecimal() or "device_ids" in request:
+        count = str(len(request.get("device_ids", ())) or 1)
+        notes.warn(key, f"the container gets {count} of a node's GPUs, which the node chooses: `count` says how many")
+    return {_GPU_RESOURCES[driver]: count}
+
+
+def _id(key: str, written: str, notes: Notes) -> int | None:
+    if written and written != "root" and not re.fullmatch(r"[0-9]{1,9}", written):
+        notes.refuse(key, f"write the number of {written!r}, which `podman run IMAGE cat /etc/passwd /etc/group` shows")
+        return None
+    return int(written.replace("root", "0")) if written else None
+
+
+def _rights(service: Service, notes: Notes) -> Object:
+    user, _, group = service.get("user", "").partition(":")
+    added, dropped = (
+        [each.upper().removeprefix("CAP_") for each in service.get(key, ())] for key in ("cap_add", "cap_drop")
+    )
+    rights = filled(
+        runAsUser=_id("user", user, notes),
+        runAsGroup=_id("user", group, notes),
+        privileged=service.get("privileged") or None,
+        readOnlyRootFilesystem=service.get("read_only") or None,
+        capabilities=filled(add=added, drop=[each for each in dropped if each not in added]),
+        # Docker filters system calls unless it is told not to; Kubernetes only if it is told to.
+        seccompProfile=None if service.get("privileged") else {"type": "RuntimeDefault"},
+    )
+    for option in service.get("security_opt", ()):
+        key, _, value = option.replace("=", ":", 1).partition(":")
+        if key == "no-new-privileges" and (service.get("privileged") or {"SYS_ADMIN", "ALL"} & set(added)):
+            notes.refuse("security_opt", "no-new-privileges excludes privileged and the capability SYS_ADMIN")
+        elif key == "no-new-privileges":
+            rights["allowPrivilegeEscalation"] = value == "false"
+        elif key in _UNCONFINED and value == "unconfined":
+            rights[_UNCONFINED[key]] = {"type": "Unconfined"}
+        elif key == "apparmor" and value:
+            own = {"type": "Localhost", "localhostProfile": value}
+            rights[_UNCONFINED[key]] = {"type": "RuntimeDefault"} if value == "docker-default" else own
+        elif key == "label":
+            notes.ignore("security_opt", f"{option}: SELinux labels are not set")
+        else:
+            notes.refuse("security_opt", f"{option}: only no-new-privileges, apparmor and seccomp:unconfined are")
+    return rights

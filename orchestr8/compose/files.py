@@ -1,0 +1,263 @@
+"""Find and read the files of a Compose project: variables, several files, ``extends`` and ``include``.
+
+The result is one model in the long syntax, with absolute paths. Keys of our own in it begin with ``x-``, which no key
+of the user's does any more.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from orchestr8 import text_files
+from orchestr8.api.yaml_values import YamlError
+from orchestr8.client.manifests import FILE_BYTES, ManifestError
+from orchestr8.compose import keys, shapes, yaml_file
+from orchestr8.compose.shapes import KeyProblem
+from orchestr8.compose.variables import interpolate, parse_env_file
+from orchestr8.compose.yaml_file import Document
+
+Model = dict[str, Any]
+VARIABLES = "x-variables"  # of a service, secret or config: those of the project that defines it
+IS_RELATIVE = "x-is-relative"  # of a bind mount: its source was written relative to the project or the home folder
+STANDARD_INPUT = Path("-")
+_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
+_PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
+_NESTING = 32
+_READS = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """Hold what the command line says of the project, and the variables of the environment."""
+
+    files: Sequence[str] = ()
+    name: str | None = None
+    folder: str | None = None
+    env_files: Sequence[str] = ()
+    profiles: Sequence[str] = ()
+    environ: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """Hold what the texts of a file mean: relative paths begin in ``folder``."""
+
+    folder: Path
+    variables: Mapping[str, str]
+
+    def path(self, written: str) -> Path:
+        if written == "~" or written.startswith("~/"):
+            written = str(Path.home()) + written[1:]
+        return Path(os.path.normpath(self.folder / written))
+
+
+class ProjectFiles:
+    """Find the files and the name of a project, and read its model on demand. Raises ManifestError.
+
+    ``unset`` collects the variables that were used and have no value.
+    """
+
+    def __init__(self, options: Options) -> None:
+        self.unset: set[str] = set()
+        self._documents_of: dict[Path, list[Document]] = {}
+        self._reads = 0
+        here = Scope(Path.cwd(), options.environ)
+        start = here.path(options.folder or ".")
+        env_files = [here.path(each) for each in options.env_files]
+        named = options.files or self._named_by_variable(self._scope(start, env_files, here.variables))
+        self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or _found_from(start)
+        is_given = options.folder or self._paths[:1] in ([], [STANDARD_INPUT])
+        scope = self._scope(start if is_given else self._paths[0].parent, env_files, here.variables)
+        self.name = self._name(options.name or scope.variables.get("COMPOSE_PROJECT_NAME"), scope)
+        self.scope = replace(scope, variables={**scope.variables, "COMPOSE_PROJECT_NAME": self.name})
+
+    @property
+    def where(self) -> str:
+        return ", ".join(map(shown, self._paths))
+
+    def model(self) -> Model:
+        self._need_files()
+        return self._project(self._paths, self.scope, ())
+
+    def env_file(self, path: Path, variables: Mapping[str, str], *, raw: bool = False) -> dict[str, str]:
+        try:
+            return parse_env_file(_text(path), variables, self.unset, raw=raw)
+        except ValueError as error:
+            raise ManifestError(shown(path), str(error)) from error
+
+    def _need_files(self) -> None:
+        if not self._paths:
+            problem = f"no {_NAMES[0]} or {_NAMES[2]} is in this folder or above it: name the file with -f"
+            raise ManifestError(str(Path.cwd()), problem)
+
+    @staticmethod
+    def _named_by_variable(scope: Scope) -> list[str]:
+        separator = scope.variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+        return [str(scope.path(each)) for each in scope.variables.get("COMPOSE_FILE", "").split(separator) if each]
+
+    def _scope(self, folder: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> Scope:
+        """Return the scope of a project. The variables of ``outer`` win over those of its env files."""
+        variables: dict[str, str] = {}
+        for path in env_files or filter(Path.is_file, [folder / ".env"]):
+            variables |= self.env_file(path, {**variables, **outer})
+        return Scope(folder, {**variables, **outer})
+
+    def _name(self, given: str | None, scope: Scope) -> str:
+        if given:
+            if not _PROJECT_NAME.fullmatch(given):
+                raise ManifestError(f"project name {given!r}", "use small letters and digits, and - or _ between them")
+            return given
+        self._need_files()
+        written = ""
+        for path in self._paths:
+            for document in self._documents(path):
+                named = Document({"name": document.value.get("name")}, ())
+                written = self._long_form(named, path, scope).get("name") or written
+        name = re.sub(r"[^a-z0-9_-]", "", (written or scope.folder.name).lower()).lstrip("_-")
+        if not name:
+            raise ManifestError(self.where, "the project has no name: give one with -p or `name:`")
+        return name
+
+    def _documents(self, path: Path) -> list[Document]:
+        if path not in self._documents_of:
+            text = _text(path)
+            try:
+                documents = list(yaml_file.documents(text))
+            except YamlError as error:
+                line, problem = text_files.likely_mistake(text) or (error.line, str(error))
+                raise ManifestError(f"{shown(path)}:{line}", problem) from error
+            if not all(isinstance(each.value, dict) for each in documents):
+                raise ManifestError(shown(path), "this is no Compose file, which begins with `services:`")
+            self._documents_of[path] = documents
+        return self._documents_of[path]
+
+    def _long_form(self, document: Document, path: Path, scope: Scope) -> Model:
+        self._reads += 1
+        try:
+            if self._reads > _READS:
+                raise KeyProblem("", f"with include and extends more than {_READS} files are read")
+            model: Model = shapes.long_form(self._interpolated(document.value, scope, ""), keys.FILE)
+        except KeyProblem as error:
+            mistake = None if path == STANDARD_INPUT else text_files.likely_mistake(_text(path))
+            hint = f" (line {mistake[0]}: {mistake[1]})" if mistake else ""
+            raise ManifestError(shown(path), f"{error}{hint}") from error
+        _make_absolute(model, scope)
+        return model
+
+    def _interpolated(self, value: Any, scope: Scope, path: str) -> Any:
+        if isinstance(value, dict):
+            return {key: self._interpolated(item, scope, f"{path}.{key}".lstrip(".")) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self._interpolated(item, scope, f"{path}[{index}]") for index, item in enumerate(value)]
+        try:
+            return interpolate(value, scope.variables, self.unset) if isinstance(value, str) else value
+        except ValueError as error:
+            raise KeyProblem(path, str(error)) from error
+
+    def _project(self, paths: Sequence[Path], scope: Scope, including: tuple[Path, ...]) -> Model:
+        model: Model = {}
+        for path in paths:
+            if path in including or len(including) > _NESTING:
+                raise ManifestError(shown(path), "include: the file includes itself")
+            for document in self._documents(path):
+                own = self._long_form(document, path, scope)
+                services = own.get("services", {})
+                own["services"] = {name: self._extended(name, services, document, path, scope) for name in services}
+                for included in own.pop("include", ()):
+                    model = shapes.merged(model, self._included(included, scope, (*including, path)), keys.FILE)
+                for replaced in document.replaced:
+                    model = shapes.without(model, replaced)
+                model = shapes.merged(model, own, keys.FILE)
+        for section in ("services", "secrets", "configs"):
+            for each in model.get(section, {}).values():
+                each.setdefault(VARIABLES, scope.variables)
+        return model
+
+    def _included(self, include: Model, scope: Scope, including: tuple[Path, ...]) -> Model:
+        paths = [scope.path(each) for each in include["path"]]
+        if not paths:
+            return {}
+        folder = scope.path(include["project_directory"]) if "project_directory" in include else paths[0].parent
+        env_files = [scope.path(each) for each in include.get("env_file", ())]
+        return self._project(paths, self._scope(folder, env_files, scope.variables), including)
+
+    def _extended(
+        self, name: str, services: Model, document: Document, path: Path, scope: Scope, nesting: int = 0
+    ) -> Model:
+        """Return a service of a document together with the one that it extends."""
+        service = dict(services[name])
+        if (extends := service.pop("extends", None)) is None:
+            return service
+        where, replaced = f"{shown(path)}: services.{name}.extends", document.replaced
+        if nesting > _NESTING:
+            raise ManifestError(where, "the service extends itself")
+        if "file" in extends:
+            path = scope.path(extends["file"])
+            scope = replace(scope, folder=path.parent)
+            document = next(iter(self._documents(path)), Document({}, ()))
+            services = self._long_form(document, path, scope).get("services", {})
+        if extends["service"] not in services:
+            raise ManifestError(where, f"{shown(path)} has no service {extends['service']!r}")
+        base = self._extended(extends["service"], services, document, path, scope, nesting + 1)
+        for each in replaced:
+            base = shapes.without(base, each[2:]) if each[:2] == ("services", name) else base
+        extended: Model = shapes.merged(base, service, keys.SERVICE)
+        return extended
+
+
+def _found_from(start: Path) -> list[Path]:
+    """Return the Compose file of a folder or of the nearest one above it, and its override file."""
+    for folder in (start, *start.parents):
+        found, overrides = (
+            [folder / name for name in each if (folder / name).is_file()] for each in (_NAMES, _OVERRIDES)
+        )
+        if found:
+            return found[:1] + overrides[:1]
+    return []
+
+
+def _make_absolute(model: Model, scope: Scope) -> None:
+    for service in model.get("services", {}).values():
+        for env_file in service.get("env_file", ()):
+            env_file["path"] = str(scope.path(env_file["path"]))
+        if "label_file" in service:
+            service["label_file"] = [str(scope.path(each)) for each in service["label_file"]]
+        for mount in service.get("volumes", ()):
+            if mount["type"] == "bind" and mount.get("source"):
+                mount[IS_RELATIVE] = not mount["source"].startswith("/")
+                mount["source"] = str(scope.path(mount["source"]))
+    for definition in (*model.get("secrets", {}).values(), *model.get("configs", {}).values()):
+        if "file" in definition:
+            definition["file"] = str(scope.path(definition["file"]))
+    for volume in model.get("volumes", {}).values():
+        options = volume.get("driver_opts", {})
+        if "bind" in options.get("o", "").split(",") and options.get("device"):
+            options["device"] = str(scope.path(options["device"]))
+
+
+def shown(path: Path) -> str:
+    """Return a path as the user would write it here."""
+    if path == STANDARD_INPUT:
+        return "standard input"
+    return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
+
+
+def _text(path: Path) -> str:
+    try:
+        if path == STANDARD_INPUT:
+            data = sys.stdin.buffer.read(FILE_BYTES + 1)
+        else:
+            with path.open("rb") as file:
+                data = file.read(FILE_BYTES + 1)
+        if len(data) > FILE_BYTES:
+            raise ValueError(f"more than {FILE_BYTES >> 20} MiB in one file")
+        return text_files.decode(data)
+    except (OSError, ValueError) as error:
+        raise ManifestError(shown(path), getattr(error, "strerror", None) or str(error)) from error

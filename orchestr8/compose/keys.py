@@ -1,0 +1,275 @@
+"""List every key of Compose files: how it is read, or why it is not carried out. THE table to change for a new key.
+
+A key that is read here is carried out by the converter, which itself names the values that it cannot carry out.
+docs/reference/compose.md says what becomes of each.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from typing import Any
+
+from orchestr8.compose import values
+from orchestr8.compose.shapes import ListOf, MapOf, NotDone, Required, Shape, Short
+from orchestr8.compose.values import count, flag, number, one_of, seconds, size_bytes, text
+
+SECRETS_FOLDER, CONFIGS_FOLDER = "/run/secrets", "/"
+
+
+def _ignored(why: str, *harmless: Any) -> NotDone:
+    return NotDone(why, harmless=harmless)
+
+
+def _refused(why: str, *harmless: Any) -> NotDone:
+    return NotDone(why, is_refused=True, harmless=harmless)
+
+
+def _granted(folder: str) -> ListOf:
+    fields = {"source": Required(text), "target": text, "uid": text, "gid": text, "mode": values.file_mode}
+    return ListOf(fields, values.granted, lambda each: target_of(each, folder))
+
+
+def target_of(granted: dict[str, Any], folder: str) -> str:
+    """Return the path of a secret or config in the container."""
+    return values.container_path(posixpath.join(folder, granted.get("target") or granted["source"]))
+
+
+_TEXTS = ListOf(text)
+_PAIRS = Short(values.pairs, MapOf(values.optional_text))
+_CPU = _ignored("processor time is set by cpus and deploy.resources")
+_MEMORY = _ignored("memory is set by mem_limit and deploy.resources", False)
+_PIDS = _ignored("the cluster's podPidsLimit holds for every pod")
+_ADDRESS = _ignored("a pod has one link, whose address the cluster chooses: reach it by name")
+_NETWORK = _ignored("all pods are on the cluster's network")
+_LABELS = _ignored("only services have labels")
+_MODELS = _refused("there is no model runner: run the model's server as a service")
+_DEVICES = _refused("nodes offer devices as resources (worker.devices): ask for one in generic_resources")
+_TEMPLATE = _refused("files are not templates: write the values into them")
+_ROLLBACK = _ignored("an update that fails stops; `orchestr8 rollout undo` goes back", "pause", 0)
+_RESTARTS = _ignored("a container is restarted after 10 s, then ever later, up to 5 min")
+_HOOK_CONTEXT = _refused("a hook runs as its container does", False)
+
+_PORT: Shape = {
+    "target": Required(values.target_port),
+    "published": values.published_port,
+    "host_ip": values.address,
+    "protocol": values.protocol,
+    "mode": one_of("ingress", "host"),
+    "app_protocol": text,
+    "name": text,
+}
+_MOUNT: Shape = {
+    "type": Required(one_of("bind", "volume", "tmpfs", "image", "cluster", "npipe")),
+    "source": text,
+    "target": Required(values.container_path),
+    "read_only": flag,
+    "consistency": _ignored("a mount is always consistent", "consistent", "cached", "delegated"),
+    "bind": {
+        "propagation": text,
+        "create_host_path": flag,
+        "recursive": _ignored("mounts below a folder come along", "enabled"),
+        "selinux": _ignored("SELinux labels are not set"),
+    },
+    "volume": {"nocopy": flag, "subpath": text, "labels": _LABELS},
+    "tmpfs": {"size": size_bytes, "mode": _ignored("a tmpfs is open to every user of the container", 0o1777)},
+    "image": {"subpath": text},
+}
+_GPUS = ListOf(
+    {
+        "capabilities": _TEXTS,
+        "count": text,
+        "device_ids": _TEXTS,
+        "driver": text,
+        "options": _ignored("drivers take no options"),
+    }
+)
+_HOOKS = ListOf(
+    {"command": Required(values.command)}
+    | dict.fromkeys(("user", "privileged", "working_dir", "environment"), _HOOK_CONTEXT)
+)
+_DEPLOY: Shape = {
+    "mode": one_of("replicated", "global", "replicated-job", "global-job"),
+    "replicas": count,
+    "labels": _PAIRS,
+    "endpoint_mode": _ignored("a service's name stands for the addresses of its pods", "dnsrr"),
+    "resources": {
+        "limits": {"cpus": number, "memory": size_bytes, "pids": _PIDS},
+        "reservations": {
+            "cpus": number,
+            "memory": size_bytes,
+            "devices": _GPUS,
+            "generic_resources": ListOf(
+                {"discrete_resource_spec": Required({"kind": Required(text), "value": Required(count)})}
+            ),
+        },
+    },
+    "restart_policy": {
+        "condition": one_of("none", "on-failure", "any", "no", "always", "unless-stopped"),
+        "max_attempts": count,
+        "delay": _RESTARTS,
+        "window": _RESTARTS,
+    },
+    "placement": {
+        "constraints": _TEXTS,
+        "preferences": ListOf({"spread": Required(text)}),
+        "max_replicas_per_node": count,
+    },
+    "update_config": {
+        "parallelism": count,
+        "delay": seconds,
+        "order": one_of("start-first", "stop-first"),
+        **dict.fromkeys(("failure_action", "monitor", "max_failure_ratio"), _ROLLBACK),
+    },
+    "rollback_config": _ROLLBACK,
+}
+SERVICE: Shape = {
+    # what runs
+    "image": text,
+    "build": Short(lambda value: value or ".", lambda value: value),
+    "pull_policy": text,
+    "platform": text,
+    "command": values.command,
+    "entrypoint": values.command,
+    "working_dir": text,
+    "environment": _PAIRS,
+    "env_file": ListOf(
+        {"path": Required(text), "required": flag, "format": one_of("raw", "")},
+        values.env_files,
+        lambda each: each["path"],
+    ),
+    "stdin_open": flag,
+    "tty": flag,
+    "init": flag,
+    "labels": _PAIRS,
+    "label_file": _TEXTS,
+    "annotations": _PAIRS,
+    "extends": Short(values.extends, {"service": Required(text), "file": text}),
+    "profiles": _TEXTS,
+    # its life
+    "depends_on": Short(
+        values.dependencies,
+        MapOf(
+            {
+                "condition": one_of("service_started", "service_healthy", "service_completed_successfully"),
+                "required": flag,
+                "restart": flag,
+            }
+        ),
+    ),
+    "healthcheck": {
+        "test": values.health_test,
+        "disable": flag,
+        "retries": count,
+        **dict.fromkeys(("interval", "timeout", "start_period", "start_interval"), seconds),
+    },
+    "restart": values.restart,
+    "stop_grace_period": seconds,
+    "stop_signal": text,
+    "post_start": _HOOKS,
+    "pre_stop": _HOOKS,
+    "scale": count,
+    "deploy": _DEPLOY,
+    # resources and rights
+    "cpus": number,
+    "mem_limit": size_bytes,
+    "mem_reservation": size_bytes,
+    "gpus": Short(values.gpus, _GPUS),
+    "user": text,
+    "group_add": _TEXTS,
+    "privileged": flag,
+    "read_only": flag,
+    "cap_add": _TEXTS,
+    "cap_drop": _TEXTS,
+    "security_opt": _TEXTS,
+    "sysctls": _PAIRS,
+    "pid": text,
+    "ipc": text,
+    # network
+    "ports": ListOf(
+        _PORT,
+        values.ports,
+        lambda port: tuple(port.get(key) for key in ("host_ip", "published", "target", "protocol")),
+    ),
+    "expose": _TEXTS,
+    "networks": Short(
+        values.names,
+        MapOf(
+            {"aliases": _TEXTS}
+            | dict.fromkeys(("ipv4_address", "ipv6_address", "link_local_ips", "mac_address"), _ADDRESS)
+            | dict.fromkeys(("interface_name", "driver_opts", "priority", "gw_priority"), _ADDRESS)
+        ),
+    ),
+    "network_mode": text,
+    "links": _TEXTS,
+    "container_name": text,
+    "hostname": text,
+    "extra_hosts": values.extra_hosts,
+    "dns_search": _TEXTS,
+    "dns_opt": _TEXTS,
+    # files
+    "volumes": ListOf(_MOUNT, values.mounts, lambda mount: mount["target"]),
+    "volumes_from": _TEXTS,
+    "tmpfs": _TEXTS,
+    "shm_size": size_bytes,
+    "secrets": _granted(SECRETS_FOLDER),
+    "configs": _granted(CONFIGS_FOLDER),
+    # without effect
+    "attach": _ignored("`up` never shows logs: `orchestr8 compose logs -f` does", False),
+    "blkio_config": _ignored("disks are not throttled"),
+    "cgroup": _ignored("a container has a cgroup namespace of its own", "private"),
+    "cgroup_parent": _ignored("the node chooses the control group"),
+    **dict.fromkeys(("cpu_count", "cpu_percent", "cpu_shares", "cpu_quota", "cpu_period"), _CPU),
+    **dict.fromkeys(("cpu_rt_period", "cpu_rt_runtime", "cpuset"), _CPU),
+    **dict.fromkeys(("mem_swappiness", "memswap_limit", "oom_kill_disable", "oom_score_adj"), _MEMORY),
+    "develop": _ignored("files are not watched"),
+    "dns": _ignored("pods ask the cluster's DNS, which knows the services and asks the node's servers for the rest"),
+    "domainname": _ignored("a pod's domain is the cluster's"),
+    "external_links": _ignored("a service of another project is reached as SERVICE.PROJECT"),
+    "isolation": _ignored("only Linux nodes exist", "default"),
+    "logging": _ignored("the node keeps and rotates logs, and collectors find them there"),
+    "mac_address": _ADDRESS,
+    "pids_limit": _PIDS,
+    "pull_refresh_after": _ignored("an image is pulled when it is missing, or always"),
+    "storage_opt": _ignored("a container's file system has no options"),
+    "ulimits": _ignored("a container may open 1,048,576 files, and has the node's other limits"),
+    "userns_mode": _ignored("a container has the node's user ids", "host"),
+    "uts": _ignored("a pod has the node's host name only with network_mode: host"),
+    # refused
+    "credential_spec": _refused("only Linux nodes exist"),
+    "device_cgroup_rules": _DEVICES,
+    "devices": _DEVICES,
+    "models": _MODELS,
+    "pre_start": _refused("make it a service, and depend on it with service_completed_successfully"),
+    "provider": _refused("plug-ins of Docker do not run here"),
+    "runtime": _refused("containers run with crun; ask for a GPU with `gpus`", "runc", "crun"),
+    "use_api_socket": _refused("nodes have no Docker", False),
+}
+_DEFINITION: Shape = {"name": text, "external": flag, "labels": _LABELS}
+_NETWORK_DEFINITION: Shape = _DEFINITION | {
+    "internal": flag,
+    "attachable": flag,
+    "driver": _ignored(_NETWORK.why, "bridge", "overlay"),
+    "enable_ipv4": _ignored(_NETWORK.why, True),
+    "enable_ipv6": _ignored(_NETWORK.why, False),
+    "driver_opts": _NETWORK,
+    "ipam": _NETWORK,
+}
+_VOLUME_DEFINITION: Shape = _DEFINITION | {
+    "driver": _refused("make a claim of that storage, and mark the volume `external: true`", "local"),
+    "driver_opts": MapOf(text),
+}
+_FILE_DEFINITION: Shape = _DEFINITION | {"file": text, "environment": text, "template_driver": _TEMPLATE}
+_SECRET_DRIVER = _refused("make a Secret, and mark this one `external: true`")
+FILE: Shape = {
+    "version": text,
+    "name": text,
+    "include": ListOf({"path": Required(_TEXTS), "env_file": _TEXTS, "project_directory": text}, values.includes),
+    "services": MapOf(SERVICE),
+    "networks": MapOf(Short(values.definition, _NETWORK_DEFINITION)),
+    "volumes": MapOf(Short(values.definition, _VOLUME_DEFINITION)),
+    "secrets": MapOf(
+        Short(values.definition, _FILE_DEFINITION | {"driver": _SECRET_DRIVER, "driver_opts": _SECRET_DRIVER})
+    ),
+    "configs": MapOf(Short(values.definition, _FILE_DEFINITION | {"content": text})),
+    "models": _MODELS,
+}

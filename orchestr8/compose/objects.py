@@ -1,0 +1,76 @@
+"""Name and label the objects of a project, and collect what a conversion has to say. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from dataclasses import dataclass, field
+from typing import Any
+
+from orchestr8.api import syntax
+
+Object = dict[str, Any]
+PROJECT_LABEL = "compose.orchestr8.io/project"
+SERVICE_LABEL = "compose.orchestr8.io/service"
+API_VERSIONS = {
+    **dict.fromkeys(("Namespace", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service"), "v1"),
+    "NetworkPolicy": "networking.k8s.io/v1",
+    "Deployment": "apps/v1",
+    "DaemonSet": "apps/v1",
+    "Job": "batch/v1",
+}
+_NAME_CHARS = 63
+_DIGEST_CHARS = 10
+
+
+def digest(value: Any) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:_DIGEST_CHARS]
+
+
+def object_name(*parts: str) -> str:
+    """Return a name that every kind takes: ``My_DB`` becomes ``my-db``. A long one is cut and ends in its digest."""
+    name = re.sub(r"[^a-z0-9]+", "-", "-".join(parts).lower()).strip("-")
+    if not name[:1].isalpha():
+        name = f"x-{name or digest(parts)}"
+    return name if len(name) <= _NAME_CHARS else f"{name[: _NAME_CHARS - _DIGEST_CHARS - 1]}-{digest(parts)}"
+
+
+def label_value(name: str) -> str:
+    """Return a name as it is, unless a label cannot hold it."""
+    return object_name(name, digest(name)) if syntax.label_value(name) else name
+
+
+def labels(project: str, service: str = "") -> dict[str, str]:
+    return {PROJECT_LABEL: label_value(project), **({SERVICE_LABEL: label_value(service)} if service else {})}
+
+
+def new_object(kind: str, name: str, own_labels: dict[str, str], **fields: Any) -> Object:
+    metadata = {"name": name, "labels": dict(own_labels)}
+    return {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": metadata, **fields}
+
+
+def filled(**fields: Any) -> Object:
+    """Return the fields that say something; 0 and False do."""
+    return {name: value for name, value in fields.items() if value not in (None, "", [], {})}
+
+
+@dataclass(frozen=True, slots=True)
+class Notes:
+    """Collect what is not carried out below the key at ``path``, each as a line that begins with its key."""
+
+    path: str = ""
+    warnings: list[str] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+
+    def below(self, path: str) -> Notes:
+        return Notes(f"{path}.", self.warnings, self.refusals)
+
+    def warn(self, key: str, text: str) -> None:
+        self.warnings.append(f"{self.path}{key}: {text}")
+
+    def ignore(self, key: str, why: str) -> None:
+        self.warn(key, f"has no effect: {why}")
+
+    def refuse(self, key: str, why: str) -> None:
+        self.refusals.append(f"{self.path}{key}: not supported: {why}")

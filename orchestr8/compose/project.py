@@ -1,0 +1,182 @@
+"""Load a Compose project: choose its services, check what they refer to, and read the files that they name."""
+
+from __future__ import annotations
+
+import graphlib
+import re
+import stat
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from orchestr8.client.manifests import ManifestError
+from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
+from orchestr8.compose.shapes import KeyProblem
+
+Service = dict[str, Any]
+FROM_ENV_FILES = "x-from-env-files"  # of a service: the variables of its env files that `environment` does not set
+COPY_BYTES = 1000 * 1024  # a ConfigMap or Secret holds 1 MiB
+_COPY_FILES = 500
+_NAME = re.compile(r"[a-zA-Z0-9._-]+")
+_SECTIONS = ("networks", "volumes", "secrets", "configs")
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """Hold a project in the long syntax. ``where`` names its files.
+
+    ``services`` are those that are to run, each after those that it depends on; ``all_services`` also has the others.
+    Networks, volumes, secrets and configs are those that ``services`` use.
+    """
+
+    name: str
+    folder: Path
+    where: str
+    services: Mapping[str, Service]
+    all_services: Mapping[str, Service]
+    networks: Mapping[str, Model]
+    volumes: Mapping[str, Model]
+    secrets: Mapping[str, Model]
+    configs: Mapping[str, Model]
+    unset_variables: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LocalFile:
+    """Hold a file of this machine."""
+
+    content: bytes
+    mode: int
+
+
+def load(options: Options, chosen: Sequence[str] = ()) -> Project:
+    """Load the services of the active profiles, or else the ``chosen`` ones with those that they depend on.
+
+    Raises ManifestError.
+    """
+    files = ProjectFiles(options)
+    model = files.model()
+    profiles = options.profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
+    everything = {name: _with_implied(service) for name, service in model.get("services", {}).items()}
+    try:
+        order = _in_order(everything, {each.strip() for each in profiles}, chosen)
+        services = {name: _with_files_read(everything[name], files) for name in order}
+        used = {section: _used(section, model, services) for section in _SECTIONS}
+    except KeyProblem as error:
+        raise ManifestError(files.where, str(error)) from error
+    unset = tuple(sorted(files.unset))
+    return Project(files.name, files.scope.folder, files.where, services, everything, **used, unset_variables=unset)
+
+
+def _with_implied(service: Service) -> Service:
+    """Return a service with the default network, and the dependencies that other keys imply."""
+    modes = (service.get(key, "") for key in ("network_mode", "ipc", "pid"))
+    restarting = [link.partition(":")[0] for link in service.get("links", ())]
+    restarting += [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
+    lenders = [each.partition(":")[0] for each in service.get("volumes_from", ()) if not each.startswith("container:")]
+    written: Model = {name: {} for name in lenders} | {name: {"restart": True} for name in restarting}
+    written |= service.get("depends_on", {})
+    depends_on = {name: {"condition": "service_started", "required": True, **each} for name, each in written.items()}
+    networks = service.get("networks") or ({} if service.get("network_mode") else {"default": {}})
+    return {**service, "depends_on": depends_on, "networks": networks}
+
+
+def _in_order(services: Mapping[str, Service], profiles: set[str], chosen: Sequence[str]) -> list[str]:
+    for name in chosen:
+        if name not in services:
+            raise KeyProblem("", f"there is no service {name!r}, only {', '.join(services)}")
+        profiles = profiles | set(services[name].get("profiles", ()))
+    active = [
+        name
+        for name, service in services.items()
+        if "*" in profiles or not service.get("profiles") or profiles.intersection(service["profiles"])
+    ]
+    if not active:
+        raise KeyProblem("services", "all have a profile: choose one with --profile" if services else "there are none")
+    needs: dict[str, list[str]] = {}
+    waiting = list(chosen or active)
+    for name in waiting:
+        if not _NAME.fullmatch(name):
+            raise KeyProblem(f"services.{name}", "a name has only letters, digits and . _ -")
+        if name not in needs:
+            needs[name] = _needed(name, services, active)
+            waiting += needs[name]
+    try:
+        return list(graphlib.TopologicalSorter(needs).static_order())
+    except graphlib.CycleError as error:
+        circle = " -> ".join(reversed(error.args[1]))
+        raise KeyProblem(f"services.{error.args[1][0]}.depends_on", f"they depend on each other: {circle}") from error
+
+
+def _needed(name: str, services: Mapping[str, Service], active: Sequence[str]) -> list[str]:
+    for other, dependency in services[name]["depends_on"].items():
+        if other not in services:
+            raise KeyProblem(f"services.{name}.depends_on", f"there is no service {other!r}")
+        if other not in active and dependency["required"]:
+            raise KeyProblem(f"services.{name}.depends_on", f"{other} needs --profile {services[other]['profiles'][0]}")
+    return [other for other in services[name]["depends_on"] if other in active]
+
+
+def _with_files_read(service: Service, files: ProjectFiles) -> Service:
+    variables = service[VARIABLES]
+    written = service.get("environment", {})
+    values = {name: variables.get(name) if value is None else value for name, value in written.items()}
+    environment = {name: value for name, value in values.items() if value is not None}
+    from_files: dict[str, str] = {}
+    for each in service.get("env_file", ()):
+        if each.get("required", True) or Path(each["path"]).exists():
+            known = {**from_files, **environment, **variables}
+            from_files |= files.env_file(Path(each["path"]), known, raw=each.get("format") == "raw")
+    labels: dict[str, str] = {}
+    for path in service.get("label_file", ()):
+        labels |= files.env_file(Path(path), labels)
+    return service | {
+        "environment": environment,
+        FROM_ENV_FILES: {name: value for name, value in from_files.items() if name not in written},
+        "labels": labels | service.get("labels", {}),
+    }
+
+
+def _used(section: str, model: Model, services: Mapping[str, Service]) -> dict[str, Model]:
+    """Return the definitions of a section that the services use."""
+    defined = ({"default": {}} if section == "networks" else {}) | model.get(section, {})
+    used = {}
+    for name, service in services.items():
+        for each in service.get(section, ()):
+            source = each if section == "networks" else each.get("source")
+            if not source or (section == "volumes" and each["type"] != "volume"):
+                continue
+            if source not in defined:
+                hint = "; a folder is written ./FOLDER" if section == "volumes" else ""
+                raise KeyProblem(f"services.{name}.{section}", f"{source!r} is not in the top-level {section}{hint}")
+            used[source] = defined[source]
+    return used
+
+
+def read_local(path: str) -> dict[str, LocalFile]:
+    """Return the files below a folder by their paths in it, or a single file under the name "".
+
+    Raises ValueError, which says why they cannot be copied into one object.
+    """
+    root, found, room = Path(path), dict[str, LocalFile](), COPY_BYTES
+    waiting = [root]
+    try:
+        for each in waiting:
+            mode = each.stat().st_mode
+            if stat.S_ISDIR(mode) and (each == root or not each.is_symlink()):
+                waiting += sorted(each.iterdir())
+            elif stat.S_ISREG(mode):
+                with each.open("rb") as file:
+                    content = file.read(room + 1)
+                room -= len(content)
+                found["" if each == root else str(each.relative_to(root))] = LocalFile(content, mode & 0o777)
+            else:
+                raise ValueError(f"{each} is no plain file")
+            if room < 0 or len(waiting) > _COPY_FILES:
+                raise ValueError(f"{path} has more than 1 MB or {_COPY_FILES} files")
+    except OSError as error:
+        raise ValueError(f"{error.filename}: {error.strerror}") from error
+    if not found:
+        raise ValueError(f"{path} has no files")
+    return found

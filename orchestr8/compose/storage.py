@@ -1,0 +1,283 @@
+"""Convert what a service mounts: volumes, folders of the host, secrets, configs and env files. Pure."""
+
+from __future__ import annotations
+
+import base64
+import posixpath
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from orchestr8.api import quantity, syntax
+from orchestr8.compose import keys, values
+from orchestr8.compose.files import IS_RELATIVE, VARIABLES
+from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
+from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
+
+_CLAIM_SIZE = "100Mi"  # only what is set aside: a folder has no limit, and a claim can grow but never shrink
+_READABLE = 0o444
+_ON_EVERY_HOST = ("/etc/localtime", "/etc/timezone")
+_PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
+_NO_NODE = "run this on the node that has it, or name that node with --bind-node"
+
+
+@dataclass(frozen=True, slots=True)
+class BindSources:
+    """Say where the sources of bind mounts are: on ``node``; or, if that is "", here, where ``read`` gets copies.
+
+    ``read`` also gets the files of secrets and configs. It raises ValueError for what cannot be copied.
+    """
+
+    node: str
+    read: Callable[[str], Mapping[str, LocalFile]]
+
+
+def claim_name(project: Project, volume: str) -> str:
+    return object_name(project.volumes[volume].get("name") or volume)
+
+
+def external_name(name: str, definition: Object) -> str:
+    """Return the name of the Secret or ConfigMap of an external secret or config."""
+    return object_name(definition.get("name") or name)
+
+
+class Storage:
+    """Hold what one service mounts, and the objects that this needs.
+
+    ``claims`` outlive the service; ``files`` are its Secrets and ConfigMaps. ``host_paths`` are those that not every
+    node has.
+    """
+
+    def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes) -> None:
+        self._project, self._name, self._sources, self._notes = project, name, sources, notes
+        self._service = project.services[name]
+        self.volumes: list[Object] = []
+        self._mounts: dict[str, Object] = {}
+        self.claims: dict[str, Object] = {}  # by the key that asks for each
+        self.files: list[Object] = []
+        self.host_paths: list[str] = []
+        self.has_binds = False
+        for owner, mount in self._written_mounts(name):
+            self._mount_volume(owner, mount)
+        self._mount_memory()
+        for section, folder in (("secrets", keys.SECRETS_FOLDER), ("configs", keys.CONFIGS_FOLDER)):
+            for granted in self._service.get(section, ()):
+                self._mount_granted(section, granted, keys.target_of(granted, folder))
+        self.env_from = self._env_from()
+
+    @property
+    def mounts(self) -> list[Object]:
+        """Return the mounts, each after those of the folders above it."""
+        return [self._mounts[target] for target in sorted(self._mounts)]
+
+    @property
+    def claim_names(self) -> set[str]:
+        return {each["persistentVolumeClaim"]["claimName"] for each in self.volumes if "persistentVolumeClaim" in each}
+
+    def _written_mounts(self, name: str) -> list[tuple[str, Object]]:
+        """Return the mounts of a service and of those in its volumes_from, each with the service that has it."""
+        service, found = self._project.services[name], {}
+        for each in service.get("volumes_from", ()):
+            other, _, mode = each.partition(":")
+            if other == "container" or other not in self._project.services:
+                self._notes.refuse("volumes_from", f"{each!r} is no service of this project that runs")
+                continue
+            for owner, mount in self._written_mounts(other):
+                found[mount["target"]] = owner, (mount | {"read_only": True} if mode == "ro" else mount)
+        return list((found | {mount["target"]: (name, mount) for mount in service.get("volumes", ())}).values())
+
+    def _add(self, target: str, source: Object, **options: object) -> None:
+        """Mount a source. One that is mounted twice is one volume, unless each mount is a new empty folder."""
+        name = object_name(target, digest(target)[:4])
+        same = [each for each in self.volumes if each == {**each, **source} and "emptyDir" not in source]
+        if not same:
+            self.volumes.append({"name": name, **source})
+        self._mounts[target] = filled(name=same[0]["name"] if same else name, mountPath=target, **options)
+
+    def _mount_volume(self, owner: str, mount: Object) -> None:
+        kind, target, source = mount["type"], mount["target"], mount.get("source")
+        if kind == "volume":
+            volume = self._named_volume(source) if source else self._anonymous_volume(owner, target)
+            sub_path = mount.get("volume", {}).get("subpath")
+            self._add(target, volume, readOnly=mount.get("read_only") or None, subPath=sub_path)
+        elif kind == "tmpfs":
+            self._add(target, _in_memory(mount.get("tmpfs", {}).get("size")), readOnly=mount.get("read_only") or None)
+        elif kind == "bind" and source:
+            self._mount_bind(mount)
+        elif kind == "image" and source:
+            self._add(target, {"image": {"reference": source}}, subPath=mount.get("image", {}).get("subpath"))
+        else:
+            self._notes.refuse("volumes", f"{target}: " + (f"type {kind}" if source else "its source is missing"))
+
+    def _named_volume(self, name: str) -> Object:
+        definition = self._project.volumes[name]
+        if options := definition.get("driver_opts"):
+            return self._of_driver_options(name, options)
+        if self._service.get("deploy", {}).get("mode") == "global":
+            self._notes.refuse("volumes", f"{name} is on one node, a global service on all: mount a folder of the host")
+        claim = claim_name(self._project, name)
+        if not definition.get("external"):
+            self._claim(f"volumes.{name}", claim, labels(self._project.name))
+        return {"persistentVolumeClaim": {"claimName": claim}}
+
+    def _anonymous_volume(self, owner: str, target: str) -> Object:
+        service = self._project.services[owner]
+        deploy = service.get("deploy", {})
+        if deploy.get("mode") == "global" or deploy.get("replicas", service.get("scale", 1)) > 1:
+            self._notes.warn("volumes", f"{target} is each pod's own, and goes with it")
+            return {"emptyDir": {}}
+        claim = object_name(owner, target)
+        self._claim(f"services.{owner}.volumes {target}", claim, labels(self._project.name, owner))
+        return {"persistentVolumeClaim": {"claimName": claim}}
+
+    def _claim(self, key: str, name: str, own_labels: dict[str, str]) -> None:
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
+        self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
+
+    def _of_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
+        mount_options = values.pairs([each for each in options.get("o", "").split(",") if each])
+        kind, device, notes = options.get("type"), options.get("device", ""), self._notes.below(f"volumes.{name}")
+        if "bind" in mount_options and device:
+            source, known = self._host_path(device), {"bind"}
+        elif kind in ("nfs", "nfs4") and (server := mount_options.get("addr") or device.rpartition(":")[0]):
+            share = filled(server=server, path=device.rpartition(":")[2], readOnly="ro" in mount_options or None)
+            source, known = {"nfs": share}, {"addr", "ro"}
+        elif kind == "tmpfs":
+            notes.warn("driver_opts", "a tmpfs is each pod's own")
+            source, known = self._tmpfs(mount_options.get("size")), {"size"}
+        else:
+            notes.refuse(
+                "driver_opts", "only nfs, tmpfs and o=bind are mounted: make a claim, and say `external: true`"
+            )
+            return {"emptyDir": {}}
+        if others := [each for each in mount_options if each not in (*known, "rw")]:
+            notes.ignore("driver_opts.o", f"{', '.join(others)}: a mount has its default options")
+        return source
+
+    def _host_path(self, path: str) -> Object:
+        if path not in _ON_EVERY_HOST:
+            self.has_binds = True
+            self.host_paths.append(path)
+        return {"hostPath": {"path": path}}
+
+    def _mount_bind(self, mount: Object) -> None:
+        source, options = mount["source"], mount.get("bind", {})
+        is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.folder)
+        if posixpath.basename(source) == "docker.sock":
+            self._notes.refuse("volumes", f"{source}: nodes have no Docker, and nothing answers as it does")
+        elif is_own and not self._sources.node:
+            self._mount_copy(mount)
+        else:
+            propagation = _PROPAGATIONS.get(options.get("propagation", "").removeprefix("r"))
+            if propagation == "Bidirectional" and not self._service.get("privileged"):
+                self._notes.refuse("volumes", f"{source}: only a privileged container shares its mounts with the host")
+            if options.get("create_host_path") is False:
+                self._notes.ignore("volumes", f"create_host_path: {source} is made if it is missing")
+            read_only = mount.get("read_only") or None
+            self._add(mount["target"], self._host_path(source), readOnly=read_only, mountPropagation=propagation)
+
+    def _mount_copy(self, mount: Object) -> None:
+        self.has_binds = True
+        try:
+            files = self._sources.read(mount["source"])
+        except ValueError as error:
+            self._notes.refuse("volumes", f"{error}, so it is not copied: for data take a named volume; or {_NO_NODE}")
+            return
+        if not mount.get("read_only"):
+            self._notes.warn("volumes", f"{mount['target']} is a read-only copy: say `:ro`; to write to it, {_NO_NODE}")
+        is_private = any(not each.mode & 0o004 or b"PRIVATE KEY" in each.content for each in files.values())
+        # The copy belongs to root, while the user of the container may well be the owner of the original.
+        readable = {path: LocalFile(each.content, each.mode | _READABLE) for path, each in files.items()}
+        self._mount_files("Secret" if is_private else "ConfigMap", mount["target"], readable)
+
+    def _mount_files(self, kind: str, target: str, files: Mapping[str, LocalFile]) -> None:
+        """Mount files as ``BindSources.read`` returns them, from an object of their own."""
+        paths = {path or posixpath.basename(target): each for path, each in files.items()}
+        key_of = {path: digest(path) if syntax.data_key(path) else path for path in paths}
+        name = object_name(self._name, target)
+        if any(each["metadata"]["name"] == name for each in self.files):
+            name = object_name(name, digest(target))
+        self._new_file_object(kind, name, {key_of[path]: each.content for path, each in paths.items()})
+        items = [{"key": key_of[path], "path": path, "mode": each.mode} for path, each in paths.items()]
+        self._add(
+            target, _files_source(kind, name, items), readOnly=True, subPath=next(iter(paths)) if "" in files else ""
+        )
+
+    def _new_file_object(self, kind: str, name: str, contents: Mapping[str, bytes]) -> None:
+        texts = {key: each.decode() for key, each in contents.items() if kind == "ConfigMap" and _is_text(each)}
+        encoded = {key: base64.b64encode(each).decode() for key, each in contents.items() if key not in texts}
+        data = filled(data=texts, binaryData=encoded) if kind == "ConfigMap" else {"data": encoded}
+        self.files.append(new_object(kind, name, labels(self._project.name, self._name), **data))
+
+    def _mount_memory(self) -> None:
+        for each in self._service.get("tmpfs", ()):
+            target, _, written = each.partition(":")
+            options = values.pairs(written.split(","))
+            if others := [option for option in options if option not in ("", "size", "rw", "exec")]:
+                self._notes.ignore("tmpfs", f"{', '.join(others)}: {target} is open to every user of the container")
+            self._add(posixpath.join("/", target), self._tmpfs(options.get("size")))
+        if self._service.get("shm_size") and "/dev/shm" not in self._mounts:
+            self._add("/dev/shm", _in_memory(self._service["shm_size"]))
+
+    def _tmpfs(self, size: str | None) -> Object:
+        try:
+            return _in_memory(values.size_bytes(size or 0))
+        except ValueError as error:
+            self._notes.refuse("tmpfs", str(error))
+            return _in_memory(None)
+
+    def _mount_granted(self, section: str, granted: Object, target: str) -> None:
+        name, mode = granted["source"], granted.get("mode", _READABLE)
+        definition = (self._project.secrets if section == "secrets" else self._project.configs)[name]
+        kind = "Secret" if section == "secrets" else "ConfigMap"
+        if {granted.get("uid", "0"), granted.get("gid", "0")} != {"0"}:
+            self._notes.ignore(section, f"uid and gid: {target} belongs to root, and every user may read it")
+            mode |= _READABLE
+        if definition.get("external"):
+            key = definition.get("name") or name
+            source = _files_source(kind, external_name(name, definition), [{"key": key, "path": key, "mode": mode}])
+            self._add(target, source, readOnly=True, subPath=key)
+            return
+        try:
+            contents = dict(self._contents(definition))
+        except ValueError as error:
+            self._notes.refusals.append(f"{section}.{name}: {error}")
+            return
+        self._mount_files(kind, target, {path: LocalFile(content, mode) for path, content in contents.items()})
+
+    def _contents(self, definition: Object) -> Iterator[tuple[str, bytes]]:
+        if "file" in definition:
+            yield from ((path, each.content) for path, each in self._sources.read(definition["file"]).items())
+        elif "content" in definition:
+            yield "", definition["content"].encode()
+        elif (variable := definition.get("environment")) in definition[VARIABLES]:
+            yield "", definition[VARIABLES][variable].encode(errors="surrogateescape")
+        else:
+            raise ValueError(f"the variable {variable} is not set" if variable else "give its file or `external: true`")
+
+    def _env_from(self) -> list[Object]:
+        """Return the variables of env files as a Secret, because people keep their passwords in them."""
+        variables = self._service[FROM_ENV_FILES]
+        for key in variables:
+            if problem := syntax.data_key(key):
+                self._notes.refuse("env_file", f"{key}: {problem}; set it in `environment`")
+        if not variables:
+            return []
+        name = object_name(self._name, "env-file")
+        self._new_file_object("Secret", name, {k: v.encode(errors="surrogateescape") for k, v in variables.items()})
+        return [{"secretRef": {"name": name}}]
+
+
+def _in_memory(size_bytes: int | None) -> Object:
+    return {"emptyDir": filled(medium="Memory", sizeLimit=quantity.format_bytes(size_bytes) if size_bytes else None)}
+
+
+def _files_source(kind: str, name: str, items: list[Object]) -> Object:
+    if kind == "Secret":
+        return {"secret": {"secretName": name, "items": items}}
+    return {"configMap": {"name": name, "items": items}}
+
+
+def _is_text(content: bytes) -> bool:
+    return not re.search("[\0\ufffd]", content.decode(errors="replace"))

@@ -1,0 +1,109 @@
+"""Put variables into texts, and read env files, as Docker Compose does. Pure.
+
+Source: the Compose specification, "Interpolation" and "Env_file format".
+"""
+
+from __future__ import annotations
+
+import re
+from collections import ChainMap
+from collections.abc import Mapping
+
+_NAME = r"[_a-zA-Z][_a-zA-Z0-9]*"
+_REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{)")
+_BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
+_NESTING = 32
+_TEXT_CHARS = 1 << 20  # variables that name each other grow without bound
+_BLANK = re.compile(r"(?:\s+|#.*)*")
+_KEY = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|$)", re.MULTILINE)
+_QUOTED = re.compile(r"""(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
+_ESCAPE = re.compile(r"\\(.)")
+_ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+
+
+def interpolate(text: str, variables: Mapping[str, str], unset: set[str], nesting: int = 0) -> str:
+    """Return the text with ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and their like replaced. Raises ValueError.
+
+    Names that have no value and no default are added to ``unset``, and stand for nothing.
+    """
+    result, position = "", 0
+    while match := _REFERENCE.search(text, position):
+        end = match.end() if match[1] or match[2] else _closing(text, match.end())
+        inner = match[2] or text[match.end() : end - 1]
+        result += text[position : match.start()] + (match[1] or _value(inner, variables, unset, nesting))
+        position = end
+        if len(result) > _TEXT_CHARS:
+            raise ValueError(f"with its variables in place it has more than {_TEXT_CHARS} characters")
+    return result + text[position:]
+
+
+def _closing(text: str, start: int) -> int:
+    """Return the position behind the brace that closes the one before ``start``."""
+    depth = 1
+    for position in range(start, len(text)):
+        depth += {"{": 1, "}": -1}.get(text[position], 0)
+        if not depth:
+            return position + 1
+    raise ValueError("a ${ is not closed: write $$ for a dollar sign that is meant for the container")
+
+
+def _value(inner: str, variables: Mapping[str, str], unset: set[str], nesting: int) -> str:
+    match = _BRACED.fullmatch(inner)
+    if match is None or nesting > _NESTING:
+        raise ValueError(
+            f"${{{inner[:40]}}} is no variable: write $$ for a dollar sign that is meant for the container"
+        )
+    name, colon, operator, other = match.groups()
+    value = variables.get(name)
+    is_set = bool(value) if colon else value is not None
+    if operator == "?" and not is_set:
+        reason = interpolate(other, variables, unset, nesting + 1)
+        raise ValueError(f"the variable {name} needs a value, in .env or the environment" + (reason and f": {reason}"))
+    if operator == ("+" if is_set else "-"):
+        return interpolate(other, variables, unset, nesting + 1)
+    if value is None and not operator:
+        unset.add(name)
+    return value or ""
+
+
+def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, raw: bool = False) -> dict[str, str]:
+    """Return the variables of an env file. Raises ValueError, which names the line but never a value.
+
+    Values may name ``variables`` and earlier lines, unless the format is ``raw``, which knows no quotes either.
+    """
+    found: dict[str, str] = {}
+    position = 0
+    while (position := _BLANK.match(text, position).end()) < len(text):  # type: ignore[union-attr]
+        start = position
+        try:
+            key = _KEY.match(text, position)
+            if key is None:
+                raise ValueError("write NAME=VALUE, with letters, digits and _ in the name")
+            position = key.end()
+            if key[2]:
+                known = ChainMap(dict(variables), found)
+                found[key[1]], position = _line(text, position) if raw else _env_value(text, position, known, unset)
+            elif key[1] in variables:
+                found[key[1]] = variables[key[1]]
+        except ValueError as error:
+            line = text.count("\n", 0, start) + 1
+            raise ValueError(f"line {line}: {error}") from error
+    return found
+
+
+def _line(text: str, position: int) -> tuple[str, int]:
+    line = text[position:].partition("\n")[0]
+    return line, position + len(line)
+
+
+def _env_value(text: str, position: int, variables: Mapping[str, str], unset: set[str]) -> tuple[str, int]:
+    if not text.startswith(('"', "'"), position):
+        line, end = _line(text, position)
+        return interpolate(line.partition(" #")[0].rstrip(), variables, unset), end
+    quoted = _QUOTED.match(text, position)
+    if quoted is None:
+        raise ValueError("a quotation mark is not closed")
+    if quoted[1] == "'":
+        return quoted[2].replace("\\'", "'"), quoted.end()
+    plain = _ESCAPE.sub(lambda match: _ESCAPES.get(match[1], match[0]), quoted[2])
+    return interpolate(plain, variables, unset), quoted.end()

@@ -1,0 +1,139 @@
+"""Convert how many pods a service has, where they run, and how they are restarted and updated. Pure."""
+
+from __future__ import annotations
+
+import re
+
+from orchestr8.api import syntax
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
+from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
+from orchestr8.compose.project import Project, Service
+
+SPEC_DIGEST = "compose.orchestr8.io/spec-digest"  # of a Job, which cannot be changed but only made anew
+_CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
+_NODE_FIELDS = {"node.hostname": HOSTNAME_LABEL, "node.platform.os": OS_LABEL, "node.platform.arch": ARCHITECTURE_LABEL}
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_NODE_LABELS = "node.labels."
+_NO_LIMIT = 2**31 - 1
+
+
+def _restart(service: Service) -> tuple[str, int | None]:
+    """Return ``no``, ``on-failure``, ``always``, or "" if the service does not say; and how often at most."""
+    policy = service.get("deploy", {}).get("restart_policy", {})
+    written, _, attempts = service.get("restart", "").partition(":")
+    condition = policy.get("condition", written)
+    condition = {"none": "no", "any": "always", "unless-stopped": "always"}.get(condition, condition)
+    return condition, policy.get("max_attempts") or (int(attempts) if attempts else None)
+
+
+def kind_of(project: Project, name: str) -> str:
+    """Return the kind of a service's workload.
+
+    Most servers say nothing of restarts, or ``on-failure``, and must come back after a drain. So only a service that
+    is plainly meant to end is a Job.
+    """
+    service = project.services[name]
+    mode = service.get("deploy", {}).get("mode")
+    if mode == "global":
+        return "DaemonSet"
+    is_awaited = any(
+        other["depends_on"].get(name, {}).get("condition") == "service_completed_successfully"
+        for other in project.all_services.values()
+    )
+    return "Job" if is_awaited or mode == "replicated-job" or _restart(service)[0] == "no" else "Deployment"
+
+
+def workload(project: Project, name: str, template: Object, notes: Notes) -> Object:
+    service, kind, own_labels = project.services[name], kind_of(project, name), labels(project.name, name)
+    deploy = service.get("deploy", {})
+    replicas = deploy.get("replicas", service.get("scale", 1))
+    condition, attempts = _restart(service)
+    if deploy.get("mode") == "global-job":
+        notes.refuse("deploy.mode", "no kind of workload runs once on every node")
+    if kind == "Job":
+        may_repeat = condition in ("on-failure", "always")
+        spec = {
+            "completions": replicas,
+            "parallelism": replicas,
+            "backoffLimit": (attempts or _NO_LIMIT) if may_repeat else 0,
+            "template": template
+            | {"spec": template["spec"] | {"restartPolicy": "OnFailure" if may_repeat else "Never"}},
+        }
+    else:
+        if condition in ("no", "on-failure") or attempts:
+            key = "deploy.restart_policy" if "restart_policy" in deploy else "restart"
+            once = '; `restart: "no"` runs it once' if kind == "Deployment" else ""
+            notes.warn(key, f"it is restarted whenever it ends, also after a success{once}")
+        spec = {"selector": {"matchLabels": own_labels}, "template": template, **_updates(kind, deploy, replicas)}
+    made = new_object(kind, object_name(name), own_labels, spec=spec)
+    own = {SPEC_DIGEST: digest(spec)} if kind == "Job" else {}
+    made["metadata"]["annotations"] = as_annotations("deploy.labels", deploy.get("labels", {}), notes) | own
+    return made
+
+
+def _updates(kind: str, deploy: Object, replicas: int) -> Object:
+    """Return how pods are replaced. As under Docker the old one ends first, unless ``order`` says otherwise."""
+    config = deploy.get("update_config", {})
+    at_once, starts_first = config.get("parallelism", 1) or "100%", config.get("order") == "start-first"
+    steps = {"maxSurge": at_once if starts_first else 0, "maxUnavailable": 0 if starts_first else at_once}
+    rolling = {"type": "RollingUpdate", "rollingUpdate": steps}
+    if kind == "DaemonSet":
+        return filled(updateStrategy=rolling, minReadySeconds=config.get("delay"))
+    # Only Recreate waits until the old pod has ended, and so has let go of its files.
+    strategy = rolling if starts_first or replicas > 1 else {"type": "Recreate"}
+    return filled(replicas=replicas, strategy=strategy, minReadySeconds=config.get("delay"))
+
+
+def as_annotations(key: str, written: dict[str, str | None], notes: Notes) -> dict[str, str]:
+    """Return Docker's labels as annotations, which take any value."""
+    if any(name.startswith(("traefik.", "caddy")) for name in written):
+        notes.warn(key, "no proxy finds its routes in them: write an Ingress")
+    if odd := [name for name in written if syntax.qualified_name(name)]:
+        notes.ignore(key, f"{', '.join(odd)}: too long for an annotation's name, or with other signs than . _ -")
+    return {name: value or "" for name, value in written.items() if name not in odd}
+
+
+def placement(service: Service, own_labels: dict[str, str], together: dict[str, str], notes: Notes) -> Object:
+    """Return the pod's fields that choose its node. ``together``: labels of pods that must all be on one node."""
+    written = service.get("deploy", {}).get("placement", {})
+    required = [each for constraint in written.get("constraints", ()) if (each := _requirement(constraint, notes))]
+    if platform := service.get("platform"):
+        for label, value in zip((OS_LABEL, ARCHITECTURE_LABEL), platform.lower().split("/"), strict=False):
+            label = label if "/" in platform or value in ("linux", "windows") else ARCHITECTURE_LABEL
+            required.append({"key": label, "operator": "In", "values": [_ARCHITECTURES.get(value, value)]})
+    if (most := written.get("max_replicas_per_node", 0)) > 1:
+        notes.refuse("deploy.placement.max_replicas_per_node", "only 1 is; `preferences` spreads replicas evenly")
+    on_nodes = {"nodeSelectorTerms": [{"matchExpressions": required}]}
+    rules = {
+        "nodeAffinity": on_nodes if required else None,
+        "podAffinity": [_same_node(together)] if together else None,
+        "podAntiAffinity": [_same_node(own_labels)] if most == 1 else None,
+    }
+    spread = {"maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {"matchLabels": own_labels}}
+    spread_over = [_node_label(each["spread"]) for each in written.get("preferences", ())]
+    if None in spread_over:
+        notes.ignore("deploy.placement.preferences", "replicas are spread only over node.labels and node.hostname")
+    return filled(
+        affinity={key: {"requiredDuringSchedulingIgnoredDuringExecution": rule} for key, rule in rules.items() if rule},
+        topologySpreadConstraints=[spread | {"topologyKey": label} for label in spread_over if label],
+    )
+
+
+def _same_node(pod_labels: dict[str, str]) -> Object:
+    return {"labelSelector": {"matchLabels": pod_labels}, "topologyKey": HOSTNAME_LABEL}
+
+
+def _node_label(field: str) -> str | None:
+    return field.removeprefix(_NODE_LABELS) if field.startswith(_NODE_LABELS) else _NODE_FIELDS.get(field.lower())
+
+
+def _requirement(constraint: str, notes: Notes) -> Object | None:
+    key, match = "deploy.placement.constraints", _CONSTRAINT.fullmatch(constraint)
+    if match and match[1].lower() == "node.role":
+        notes.ignore(key, f"{constraint}: pods run on every node; label some, and write node.labels.NAME == VALUE")
+        return None
+    if not match or not (label := _node_label(match[1])):
+        notes.refuse(key, f"{constraint}: write node.labels.NAME, {', '.join(_NODE_FIELDS)}, then == or !=")
+        return None
+    value = _ARCHITECTURES.get(match[3], match[3]) if label == ARCHITECTURE_LABEL else match[3]
+    return {"key": label, "operator": "In" if match[2] == "==" else "NotIn", "values": [value]}

@@ -1,0 +1,103 @@
+"""The examples of docs/migrate.md run as that page says: a Compose project, a Swarm stack, k3s and Nomad."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.space import Space, space
+
+EXAMPLES = Path(__file__).resolve().parents[2] / "docs" / "examples" / "migrate"
+LONG_SECONDS = 330  # longer than the verbs wait themselves, so that they can say what they waited for
+
+
+@pytest.fixture
+def notes(cluster: Cluster) -> Iterator[Space]:
+    with space(cluster.api, "notes") as made:
+        yield made
+
+
+@pytest.fixture
+def shop(cluster: Cluster) -> Iterator[Space]:
+    with space(cluster.api, "shop") as made:
+        yield made
+
+
+def inside(cluster: Cluster, here: Space, deployment: str, line: str) -> str:
+    return cluster.cli("exec", "-n", here.name, f"deploy/{deployment}", "--", "sh", "-c", f"{line} 2>&1; true")
+
+
+def wait_for_page(cluster: Cluster, place: str, page: Path) -> None:
+    def fetch() -> str:
+        return cluster.lab["m1"].run(["curl", "-s", "--max-time", "2", f"http://{place}/"], check=False).stdout
+
+    until(f"{place} serves {page.name}", fetch, holds=lambda text: text == page.read_text())
+
+
+def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_path: Path) -> None:
+    folder = shutil.copytree(EXAMPLES / "compose", tmp_path / "project")
+    compose = partial(cluster.cli, "compose", "-f", str(folder / "compose.yaml"), timeout_seconds=LONG_SECONDS)
+    said = compose("--profile", "debug", "up", "--bind-node", "none")
+    assert said.index("job first-note is complete") < said.index("deployment.apps/note-store created")
+    assert said.index("deployment note-store rolled out") < said.index("deployment.apps/site created")
+
+    def rows() -> dict[str, list[str]]:
+        return {line.split()[0]: line.split() for line in compose("ps").splitlines()[1:]}
+
+    first = until("the site has an address", rows, holds=lambda found: "pending" not in found["site"][-1])
+    assert (first["first_note"][2:4], first["note_store"][2:4]) == (["Exited", "(0)"], ["Running", "(healthy)"])
+    assert first["site"][-1].endswith(":8088->8080/tcp")
+    wait_for_page(cluster, first["site"][-1].partition("->")[0], folder / "index.html")
+
+    note = inside(cluster, notes, "site", "wget -q -O- $STORE/note")
+    assert note.startswith("written at ") and note.split()[-1].isdecimal(), "by its name, on a port that is not listed"
+    assert inside(cluster, notes, "site", "cat /run/secrets/store_password") == "change me\n"
+    seen = inside(cluster, notes, "visitor", "wget -q -O- http://site:8080/; timeout 2 wget -O- note_store:5000/note")
+    assert "<h1>Notes</h1>" in seen and "Connecting to note_store:5000 (" in seen and "written" not in seen
+    assert f"[{first['note_store'][1]}/note-store] " in compose("logs", "note_store")
+
+    (folder / "index.html").write_text("<h1>New</h1>\n")
+    compose("up")
+    now = rows()
+    assert [name for name in first if now[name][1] != first[name][1]] == ["site"]
+    wait_for_page(cluster, now["site"][-1].partition("->")[0], folder / "index.html")
+
+    assert "volumes kept: notes" in compose("down")
+    assert [each for kind in ("Pod", "Service", "Secret", "NetworkPolicy") for each in notes.objects(kind)] == []
+    compose("up", "note_store")
+    assert inside(cluster, notes, "note-store", "cat /data/note").splitlines(keepends=True)[:-1] == [note]
+    compose("down", "-v")
+    assert notes.objects("PersistentVolumeClaim") == []
+
+
+def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
+    cluster.cli("create", "secret", "generic", "api-key", "-n", shop.name, "--from-literal=api_key=s3cret")
+    objects = tmp_path / "shop.yaml"
+    objects.write_text(cluster.cli("compose", "-f", str(EXAMPLES / "swarm" / "stack.yaml"), "-p", "shop", "convert"))
+    cluster.cli("apply", "-f", str(objects), "--wait", timeout_seconds=LONG_SECONDS)
+    for worker in cluster.workers:
+        wait_for_page(cluster, f"{worker.ip}:8089", EXAMPLES / "swarm" / "index.html")
+    assert inside(cluster, shop, "web", "cat /run/secrets/api_key") == "s3cret"
+    assert inside(cluster, shop, "web", "wget -q -O- http://tasks.agent:8080/healthz") == "ok\n"
+    assert shop.get("DaemonSet", "agent")["status"]["numberReady"] == len(cluster.workers)
+
+
+def test_manifests_for_k3s_and_the_job_of_nomad_run(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
+    classes = str(EXAMPLES / "k3s" / "classes.yaml")
+    files = (classes, EXAMPLES / "k3s" / "wiki.yaml", EXAMPLES / "nomad" / "api.yaml")
+    try:
+        cluster.cli("apply", "-n", shop.name, "--wait", *(f"-f{each}" for each in files), timeout_seconds=LONG_SECONDS)
+    finally:
+        cluster.cli("delete", "-f", classes)
+    (tmp_path / "pages").mkdir()
+    (tmp_path / "pages" / "start").write_text("from k3s\n")
+    pod = shop.pods("wiki")[0]["metadata"]["name"]
+    cluster.cli("cp", "-n", shop.name, str(tmp_path / "pages"), f"{pod}:/www")
+    ask = partial(inside, cluster, shop, "wiki", "wget -q -O- http://wiki/pages/start http://api/")
+    until("both answer by their names", ask, holds=lambda text: text == "from k3s\n<h1>API</h1>\n")

@@ -1,0 +1,18 @@
+"""Test that what `orchestr8 compose` makes is taken by Kubernetes' own server as by ours."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api import kinds
+from tests.kubernetes.yardstick import Yardstick, collection_path
+from tests.unit.compose.samples import SAMPLES, converted
+
+
+@pytest.mark.parametrize("node", ["", "w1"], ids=["copies", "bind-node"])
+@pytest.mark.parametrize("name", SAMPLES)
+async def test_both_servers_take_every_object_without_a_warning(both: Yardstick, name: str, node: str) -> None:
+    for each in converted(SAMPLES[name], node).objects:
+        path = f"{collection_path(kinds.by_name(each['kind']))}?dryRun=All&fieldValidation=Strict"
+        for answer in await both.ask("POST", path, each):
+            assert (answer.status, answer.warnings) == (201, ()), (each["metadata"]["name"], answer.value)

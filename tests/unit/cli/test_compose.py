@@ -1,0 +1,193 @@
+"""Test what `orchestr8 compose` changes in a cluster: our own API, whose workloads are done as soon as they exist."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+import pytest
+import trio
+import yaml
+from click.testing import CliRunner, Result
+
+from orchestr8.api import codec, kinds
+from orchestr8.cli.main import main
+from tests.unit.compose.samples import one_service, write
+from tests.unit.master.apiserver.kubectl import kubectl_for
+from tests.unit.master.apiserver.local_api import Api
+
+MERGE = "application/merge-patch+json"
+SHOP = "/api/v1/namespaces/shop"
+PROJECT = """\
+services:
+  web: {image: "web:1", ports: ["8080:80"], depends_on: {setup: {condition: service_completed_successfully}}}
+  setup: {image: "setup:1", volumes: ["data:/data"]}
+  debug: {image: "debug:1", profiles: [debug]}
+volumes: {data: }
+"""
+
+
+class Shop:
+    """``failing``: the images of Jobs that fail."""
+
+    def __init__(self, api: Api, kubeconfig: Path) -> None:
+        self.api, self._kubeconfig = api, kubeconfig
+        self.failing: set[str] = set()
+
+    async def __call__(self, line: str, code: int = 0) -> Result:
+        around = {"KUBECONFIG": str(self._kubeconfig), "HOME": str(self._kubeconfig.parent)}
+        result = await trio.to_thread.run_sync(partial(CliRunner().invoke, main, f"compose {line}".split(), env=around))
+        assert result.exit_code == code, (result.output, result.exception)
+        return result
+
+    async def changes(self, line: str) -> list[str]:
+        verbs = (" created", " configured", " deleted")
+        return [each for each in (await self(line)).stdout.splitlines() if each.endswith(verbs)]
+
+    def names(self) -> set[str]:
+        view = self.api.store.view()
+        objects = ((kind, each.obj.metadata) for kind in view.kinds() for each in view.stored_list(kind))
+        return {f"{kind}/{metadata.name}" for kind, metadata in objects if metadata.namespace == "shop"}
+
+    async def play_controllers(self) -> None:
+        async with self.api.store.watch(self.api.store.revision) as changes:
+            async for batch in changes:
+                for each in (codec.to_builtins(change.after.obj) for change in batch if change.after is not None):
+                    await self._finish(each)
+
+    async def _finish(self, document: dict) -> None:
+        kind, metadata = kinds.by_name(document["kind"]), document["metadata"]
+        root = "/apis" if kind.group else "/api"
+        path = f"{root}/{kind.api_version}/namespaces/{metadata.get('namespace')}/{kind.plural}/{metadata['name']}"
+        if metadata.get("deletionTimestamp"):
+            await self.api.call("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+            return
+        if kind.kind == "Deployment":
+            counts = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), 1)
+            status = {"observedGeneration": metadata["generation"], **counts}
+        elif kind.kind == "Job" and not document.get("status", {}).get("conditions"):
+            fails = document["spec"]["template"]["spec"]["containers"][0]["image"] in self.failing
+            types = ("FailureTarget", "Failed") if fails else ("SuccessCriteriaMet", "Complete")
+            times = dict.fromkeys(("startTime",) if fails else ("startTime", "completionTime"), "2026-01-01T00:00:00Z")
+            status = {"conditions": [{"type": each, "status": "True"} for each in types], **times}
+        else:
+            return
+        await self.api.call("PATCH", f"{path}/status", {"status": status}, content_type=MERGE)
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    write({"compose.yaml": PROJECT})
+
+
+@asynccontextmanager
+async def running() -> AsyncIterator[Shop]:
+    api = Api()
+    async with kubectl_for(api, Path.cwd().parent) as kubectl, trio.open_nursery() as nursery:
+        shop = Shop(api, kubectl.kubeconfig())
+        nursery.start_soon(shop.play_controllers)
+        yield shop
+        nursery.cancel_scope.cancel()
+
+
+async def test_up_again_changes_only_what_changed() -> None:
+    async with running() as shop:
+        await shop("--profile debug up -d")
+        revision = shop.api.store.revision
+        assert await shop.changes("up") == [] and shop.api.store.revision == revision
+        write({"compose.yaml": PROJECT.replace('ports: ["8080:80"], ', "").replace("setup:1", "setup:2")})
+        assert "service/web-published deleted (dry run)" in (await shop("up --dry-run")).stdout
+        assert shop.api.store.revision == revision
+        assert await shop.changes("up") == [
+            *("job.batch/setup deleted", "job.batch/setup created"),
+            *("networkpolicy.networking.k8s.io/web configured", "service/web-published deleted"),
+        ]
+        assert "Deployment/debug" in shop.names(), "a profile that is not asked for stays as it is"
+
+
+async def test_only_what_is_the_projects_is_removed_and_volumes_only_if_asked() -> None:
+    async with running() as shop:
+        await shop("up")
+        await shop.api.made("POST", f"{SHOP}/configmaps", {"metadata": {"name": "mine"}})
+        write({"compose.yaml": one_service(""), "other.yaml": "services: {other: {image: a}}"})
+        await shop("-p other -f other.yaml up -n shop")
+        assert "setup: no longer in the files" in (await shop("up")).stderr and "Job/setup" in shop.names()
+        await shop("up --remove-orphans")
+        strangers = {"ConfigMap/mine", "Deployment/other", "Service/other", "NetworkPolicy/other"}
+        data = {"PersistentVolumeClaim/data"}
+        assert shop.names() == strangers | data | {"Deployment/web", "Service/web", "NetworkPolicy/web"}
+        assert "no service 'wbe', only web" in (await shop("down wbe", code=3)).stderr
+        assert "volumes kept: data" in (await shop("down")).stdout and shop.names() == strangers | data
+        Path("compose.yaml").unlink()
+        await shop("-p shop down -v")
+        assert shop.names() == strangers
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "message"),
+    [
+        (PROJECT.replace("data", "mine"), 4, "has a PersistentVolumeClaim mine that is not of project shop"),
+        (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "the PersistentVolumeClaim data does not exist"),
+        (one_service("secrets: [a_b]", "secrets: {a_b: {external: true}}"), 3, "generic a-b -n shop --from-file=a_b="),
+        (PROJECT.replace("ports:", "dns_search: 'a b', ports:"), 9, "compose.yaml: Deployment web: "),
+        (PROJECT.replace("ports:", "devices: [/dev/fuse], ports:"), 9, "services.web.devices: not supported"),
+    ],
+    ids=["foreign", "external-claim", "external-secret", "refused-by-the-api", "refused-key"],
+)
+async def test_a_project_that_cannot_run_changes_nothing(text: str, code: int, message: str) -> None:
+    async with running() as shop:
+        await shop.api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        await shop.api.made("POST", f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "mine"}, "spec": spec})
+        write({"compose.yaml": text})
+        revision = shop.api.store.revision
+        assert message in (await shop("up", code)).stderr
+        assert shop.api.store.revision == revision
+
+
+async def test_a_service_waits_for_its_dependencies_and_a_failed_job_is_run_again() -> None:
+    async with running() as shop:
+        shop.failing.add("setup:1")
+        assert "web was not started or updated, it depends on setup: job setup has" in (await shop("up", 1)).stderr
+        assert "Deployment/web" not in shop.names()
+        shop.failing.clear()
+        await shop("up")
+        write({"compose.yaml": one_service("restart: 'no'")})
+        await shop("up")
+        assert {"Job/web", "Deployment/web"} & shop.names() == {"Job/web"}
+
+
+async def test_bind_mounts_stay_on_the_node_that_this_machine_was() -> None:
+    write({"compose.yaml": one_service("volumes: [./data:/data]")})
+    here = {"bootID": "/proc/sys/kernel/random/boot_id", "machineID": "/etc/machine-id"}
+    info = {key: Path(path).read_text().strip() if Path(path).exists() else "" for key, path in here.items()}
+    async with running() as shop:
+
+        async def node_after(line: str) -> str:
+            await shop(line)
+            deployment = await shop.api.made("GET", "/apis/apps/v1/namespaces/shop/deployments/web")
+            return deployment["spec"]["template"]["spec"]["nodeSelector"]["kubernetes.io/hostname"]
+
+        assert "--bind-node" in (await shop("up", code=9)).stderr
+        for name, status in (("w1", {}), ("w2", {"nodeInfo": info})):
+            node = {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "status": status}
+            await shop.api.made("POST", "/api/v1/nodes", node)
+        assert [await node_after(line) for line in ("up", "up --bind-node w1", "up")] == ["w2", "w1", "w1"]
+        await shop("up --bind-node w3", code=3)
+
+
+def test_convert_needs_no_cluster_and_says_what_apply_will_not_do() -> None:
+    def convert(*words: str) -> tuple[list[dict], str]:
+        result = CliRunner().invoke(main, ["compose", "-f-", "convert", *words], PROJECT, {"KUBECONFIG": "/nowhere"})
+        assert result.exit_code == 0, result.output
+        return list(yaml.safe_load_all(result.stdout)), result.stderr
+
+    (namespace, *objects), warnings = convert()
+    assert (namespace["kind"], namespace["metadata"]["name"]) == ("Namespace", "shop")
+    assert {each["metadata"]["namespace"] for each in objects} == {"shop"}
+    assert "services.web.depends_on: `apply` starts all at once" in warnings
+    assert [each["metadata"]["namespace"] for each in convert("-n", "other")[0]] == ["other"] * len(objects)

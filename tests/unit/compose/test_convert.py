@@ -1,0 +1,238 @@
+"""Test which objects a project becomes, and that nothing of it is dropped without a word."""
+
+from __future__ import annotations
+
+import base64
+import os
+from pathlib import Path
+
+import pytest
+
+from orchestr8.client.manifests import ManifestError
+from orchestr8.compose import keys, shapes
+from orchestr8.compose.convert import Conversion
+from orchestr8.worker.agent.environment import expand
+from tests.unit.compose.samples import SAMPLES, converted, find, one_service, pod, write
+
+
+@pytest.fixture(scope="module")
+def everything() -> Conversion:
+    return converted(SAMPLES["everything"])
+
+
+def of(keys: str, rest: str = "", node: str = "") -> Conversion:
+    write({"compose.yaml": one_service(keys, rest)})
+    return converted(node=node)
+
+
+def mounted(conversion: Conversion, service: str, target: str) -> dict:
+    spec = pod(conversion, service)
+    (mount,) = (each for each in spec["containers"][0]["volumeMounts"] if each["mountPath"] == target)
+    (volume,) = (each for each in spec["volumes"] if each["name"] == mount["name"])
+    return {key: value for key, value in (mount | volume).items() if key not in ("name", "mountPath")}
+
+
+def test_services_come_after_what_they_depend_on_and_all_is_carried_out(everything) -> None:
+    order = list(everything.services)
+    assert max(order.index("db"), order.index("migrate")) < order.index("web_1")
+    assert everything.warnings == []
+
+
+def test_dollar_signs_reach_the_container_as_they_were_meant(everything) -> None:
+    (container,) = pod(everything, "web_1")["containers"]
+    assert container["command"] == ["/bin/sh", "-c"]
+    assert [expand(word, {"date": "replaced"}) for word in container["args"]] == ["echo $(date) $$ $HOME"]
+
+
+def test_variables_of_env_files_are_a_secret_and_lose_against_the_environment(everything) -> None:
+    spec = pod(everything, "web_1")
+    assert spec["containers"][0]["envFrom"] == [{"secretRef": {"name": "web-1-env-file"}}]
+    data = find(everything, "Secret", "web-1-env-file")["data"]
+    assert base64.b64decode(data["F"]) == b"$(date) costs 5$" and "LEVEL" not in data
+    assert {"name": "LEVEL", "value": "debug"} in spec["containers"][0]["env"]
+    assert spec["enableServiceLinks"] is False
+
+
+def test_a_service_has_all_its_names(everything) -> None:
+    service = find(everything, "Service", "web-1")
+    assert service["spec"]["clusterIP"] == "None" and service["spec"]["publishNotReadyAddresses"]
+    aliases = "every_thing_web_1,front,tasks.web_1,web.example.org,web_1,www.example.org"
+    assert service["metadata"]["annotations"] == {"orchestr8.io/dns-aliases": aliases}
+    assert find(everything, "Service", "db")["metadata"]["annotations"] == {"orchestr8.io/dns-aliases": "database"}
+
+
+def test_ports_are_published_in_the_way_that_each_asks_for(everything) -> None:
+    def ports(name: str) -> list[tuple]:
+        listed = find(everything, "Service", name)["spec"]["ports"]
+        return [(each["port"], each["targetPort"], each["protocol"]) for each in listed]
+
+    udp = [(9000, 7000, "UDP"), (9001, 7001, "UDP")]
+    assert ports("web-1-published") == [
+        (8080, 80, "TCP"),
+        *udp,
+        (9100, 7100, "TCP"),
+        (8081, 81, "TCP"),
+        (8082, 82, "TCP"),
+    ]
+    assert ports("web-1-node-ports") == [(3000, 3000, "TCP")]
+    assert pod(everything, "web_1")["containers"][0]["ports"] == [
+        {"containerPort": 443, "hostPort": 8443, "hostIP": "192.0.2.1", "protocol": "TCP"},
+        {"containerPort": 53, "hostPort": 5353, "protocol": "UDP"},
+    ]
+
+
+def test_a_port_of_the_loopback_is_not_opened_to_others(folder) -> None:
+    conversion = of("ports: ['127.0.0.1:5432:5432']")
+    assert [each["kind"] for each in conversion.objects] == ["Service", "NetworkPolicy", "Deployment"]
+    assert [list(rule) for rule in find(conversion, "NetworkPolicy", "web")["spec"]["ingress"]] == [["from"]]
+    assert "`orchestr8 port-forward deploy/web 5432:5432`" in conversion.warnings[0]
+
+
+def test_networks_admit_their_members_and_internal_ones_lead_nowhere_else(everything) -> None:
+    back = {"podSelector": {"matchLabels": {"network.compose.orchestr8.io/every_thing_back": "member"}}}
+    edge = {"podSelector": {"matchLabels": {"network.compose.orchestr8.io/edge": "member"}}, "namespaceSelector": {}}
+    database, web, debug = (find(everything, "NetworkPolicy", name)["spec"] for name in ("db", "web-1", "debug"))
+    assert (database["ingress"], database["egress"]) == ([{"from": [back]}], [{"to": [back]}])
+    assert web["ingress"][0] == {"from": [edge, back]} and web["policyTypes"] == ["Ingress"]
+    assert debug["policyTypes"] == ["Ingress", "Egress"] and not {"ingress", "egress"} & set(debug)
+
+
+def test_health_decides_readiness_and_restarts_nothing(everything) -> None:
+    (container,) = pod(everything, "db")["containers"]
+    check = {"exec": {"command": ["/bin/sh", "-c", "pg_isready -U $POSTGRES_USER"]}, "timeoutSeconds": 2}
+    assert container["readinessProbe"] == check | {"periodSeconds": 10, "failureThreshold": 5}
+    assert container["startupProbe"] == check | {"periodSeconds": 5, "failureThreshold": 2**31 - 1}
+    assert "livenessProbe" not in container and "readinessProbe" not in pod(everything, "migrate")["containers"][0]
+
+
+def test_a_limit_reserves_nothing(everything) -> None:
+    assert pod(everything, "web_1")["containers"][0]["resources"] == {
+        "limits": {"cpu": "500m", "memory": "1536Mi", "nvidia.com/gpu": "2"},
+        "requests": {"cpu": "0", "memory": "20Mi"},
+    }
+
+
+def test_mounts_of_every_sort(everything) -> None:
+    data = {"persistentVolumeClaim": {"claimName": "data"}}
+    assert mounted(everything, "web_1", "/more") == data | {"readOnly": True, "subPath": "more"}
+    assert mounted(everything, "debug", "/export") == data | {"readOnly": True}
+    assert mounted(everything, "web_1", "/share") == {
+        "nfs": {"server": "192.0.2.9", "path": "/export", "readOnly": True}
+    }
+    assert mounted(everything, "web_1", "/tmp") == {"emptyDir": {"medium": "Memory", "sizeLimit": "32Mi"}}
+    token = mounted(everything, "web_1", "/run/secrets/api token")
+    assert [(each["path"], each["mode"]) for each in token["secret"]["items"]] == [(token["subPath"], 0o400)]
+    assert mounted(everything, "web_1", "/run/secrets/outside")["secret"]["secretName"] == "from-vault"
+    assert find(everything, "ConfigMap", "web-1-etc-motd")["data"] == {"motd": "version 1.2\n"}
+    assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
+
+
+def test_services_that_share_volumes_are_kept_on_one_node(everything) -> None:
+    rules = [pod(everything, name).get("affinity", {}).get("podAffinity") for name in ("db", "web_1", "migrate")]
+    assert rules[0] and rules[0] == rules[1] and rules[2] is None
+
+
+@pytest.mark.parametrize(
+    ("keys", "kind", "fields"),
+    [
+        ("", "Deployment", {"replicas": 1, "strategy": {"type": "Recreate"}}),
+        ("restart: on-failure, scale: 0", "Deployment", {"replicas": 0}),
+        ("restart: 'no'", "Job", {"backoffLimit": 0, "completions": 1}),
+        ("restart: no", "Job", {"backoffLimit": 0}),
+        ("restart: 'on-failure:3', deploy: {mode: replicated-job, replicas: 2}", "Job", {"backoffLimit": 3}),
+        ("deploy: {mode: global}", "DaemonSet", {}),
+        (
+            "deploy: {replicas: 4, update_config: {parallelism: 2}}",
+            "Deployment",
+            {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 2}}},
+        ),
+    ],
+)
+def test_only_what_is_meant_to_end_is_a_job(folder, keys: str, kind: str, fields: dict) -> None:
+    assert fields.items() <= find(of(keys), kind, "web")["spec"].items()
+
+
+def test_the_projects_files_are_mounted_from_their_node_or_else_copied(folder) -> None:
+    write({"conf/a.conf": "a", "conf/sub/b.conf": "b", "key.pem": "-----BEGIN PRIVATE KEY-----"})
+    keys = "volumes: [./conf:/conf, './key.pem:/key.pem:ro']"
+    on_node = of(keys, node="w1")
+    assert mounted(on_node, "web", "/conf") == {"hostPath": {"path": str(folder / "conf")}}
+    assert pod(on_node, "web")["nodeSelector"] == {"kubernetes.io/hostname": "w1"} and on_node.warnings == []
+    copied = of(keys)
+    data = find(copied, "ConfigMap", "web-conf")["data"]
+    items = mounted(copied, "web", "/conf")["configMap"]["items"]
+    assert {each["path"]: data[each["key"]] for each in items} == {"a.conf": "a", "sub/b.conf": "b"}
+    assert "secret" in mounted(copied, "web", "/key.pem") and "nodeSelector" not in pod(copied, "web")
+    assert [each.partition(": say")[0] for each in copied.warnings] == [
+        "services.web.volumes: /conf is a read-only copy"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("source", "why"), [("missing", "No such file"), ("big", "more than 1 MB"), ("pipe", "no plain")]
+)
+def test_what_cannot_be_copied_is_refused(folder, source: str, why: str) -> None:
+    Path("big").write_bytes(bytes(1 << 20))
+    os.mkfifo("pipe")
+    with pytest.raises(ManifestError, match=f"{why}.*--bind-node"):
+        of(f"volumes: [./{source}:/data]")
+
+
+def test_a_pod_changes_with_its_files_and_with_what_it_restarts_with(folder) -> None:
+    rest = "  api: {image: a, depends_on: {web: {condition: service_started, restart: true}}}\n"
+    rest += "  other: {image: a, depends_on: [web]}\nsecrets: {key: {file: key}}"
+    conversions = []
+    for key in ("one", "one", "two"):
+        write({"key": key})
+        conversions.append(of("secrets: [key]", rest).services)
+    first, same, changed = conversions
+    assert first == same and [name for name in first if first[name][-1] != changed[name][-1]] == ["web", "api"]
+
+
+@pytest.mark.parametrize("key", [key for key, shape in keys.SERVICE.items() if isinstance(shape, shapes.NotDone)])
+def test_a_key_that_is_not_carried_out_is_named(folder, key: str) -> None:
+    if keys.SERVICE[key].is_refused:
+        with pytest.raises(ManifestError, match=f"services.web.{key}: not supported: "):
+            of(f"{key}: odd")
+    else:
+        (warning,) = of(f"{key}: odd").warnings
+        assert warning.startswith(f"services.web.{key}: has no effect: ")
+
+
+@pytest.mark.parametrize(
+    ("keys", "warning"),
+    [
+        ("build: .", "services.web.build: nothing is built"),
+        ("command: a && b", "services.web.command: it ends before '&& b'"),
+        ("hostname: '${UNSET}'", "the variable UNSET is not set"),
+        ("restart: on-failure", "services.web.restart: it is restarted whenever it ends"),
+        ("healthcheck: {interval: 5s}", "services.web.healthcheck: has no effect"),
+        ("labels: {traefik.enable: true}", "services.web.labels: no proxy"),
+        ("volumes: [/srv:/srv]", "services.web.volumes: /srv is that of whichever node"),
+        ("volumes: ['/etc/localtime:/l:z']", "services.web.volumes[0].bind.selinux: has no effect"),
+        ("networks: {default: {ipv4_address: 10.0.0.2}}", "services.web.networks.default.ipv4_address: has no effect"),
+        ("extra_hosts: ['host.docker.internal:host-gateway']", "services.web.extra_hosts: has no effect"),
+        (
+            "deploy: {placement: {constraints: [node.role == manager]}}",
+            "services.web.deploy.placement.constraints: has",
+        ),
+        ("network_mode: host, ports: ['80:80']", "services.web.ports: has no effect"),
+    ],
+)
+def test_a_value_that_is_not_carried_out_is_named(folder, keys: str, warning: str) -> None:
+    assert [each[: len(warning)] for each in of(keys).warnings] == [warning]
+
+
+def test_everything_that_keeps_a_project_from_running_is_named_at_once(folder) -> None:
+    keys = (
+        "user: nginx, ports: ['22:22'], sysctls: [net.core.somaxconn=9], network_mode: 'container:vpn', secrets: [key]"
+    )
+    rest = "  Web: {image: 'app:', volumes: [/var/run/docker.sock:/s, 'data:/d']}\n"
+    with pytest.raises(ManifestError) as raised:
+        of(keys, rest + "volumes: {data: {driver: rexray}}\nsecrets: {key: {file: missing}}")
+    assert sorted(line.split(": ")[0].strip() for line in raised.value.message.splitlines()[1:]) == [
+        *("secrets.key", "services.Web", "services.Web.image", "services.Web.volumes", "services.web.network_mode"),
+        *("services.web.sysctls.net.core.somaxconn", "services.web.user", "volumes.data.driver"),
+    ]
+    with pytest.raises(ManifestError, match=r"services\.web\.ports: not supported: port 22/TCP"):
+        of("ports: ['22:22']")
