@@ -31,6 +31,7 @@ DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 DNS_ALIASES = "orchestr8.io/dns-aliases"  # of a Service: more names in its namespace, separated by commas
+FILL_FROM_IMAGE = "orchestr8.io/fill-from-image"  # of a pod: names of its volumes, separated by commas
 
 # Types of Secrets
 TLS_SECRET = "kubernetes.io/tls"

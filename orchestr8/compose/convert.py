@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.api.well_known import FILL_FROM_IMAGE, HOSTNAME_LABEL
 from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import container, keys, shapes, workloads
 from orchestr8.compose.networking import Networking
@@ -119,7 +119,7 @@ def _objects(
     annotations = {
         **workloads.as_annotations("labels", service["labels"], notes),
         **workloads.as_annotations("annotations", service.get("annotations", {}), notes),
-        **({_INPUTS_DIGEST: digest(inputs)} if inputs else {}),
+        **filled(**{_INPUTS_DIGEST: inputs and digest(inputs), FILL_FROM_IMAGE: ",".join(storage.filled_from_image)}),
     }
     metadata = filled(labels=own_labels | networking.pod_labels | together, annotations=annotations)
     workload = workloads.workload(project, name, {"metadata": metadata, "spec": spec}, notes)

@@ -46,7 +46,7 @@ class Storage:
     """Hold what one service mounts, and the objects that this needs.
 
     ``claims`` outlive the service; ``files`` are its Secrets and ConfigMaps. ``host_paths`` are those that not every
-    node has.
+    node has. ``filled_from_image`` are the volumes that begin with what the image has at their place.
     """
 
     def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes) -> None:
@@ -57,6 +57,7 @@ class Storage:
         self.claims: dict[str, Object] = {}  # by the key that asks for each
         self.files: list[Object] = []
         self.host_paths: list[str] = []
+        self.filled_from_image: list[str] = []
         self.has_binds = False
         for owner, mount in self._written_mounts(name):
             self._mount_volume(owner, mount)
@@ -101,6 +102,8 @@ class Storage:
             volume = self._named_volume(source) if source else self._anonymous_volume(owner, target)
             sub_path = mount.get("volume", {}).get("subpath")
             self._add(target, volume, readOnly=mount.get("read_only") or None, subPath=sub_path)
+            if not mount.get("volume", {}).get("nocopy") and not sub_path:
+                self.filled_from_image.append(self._mounts[target]["name"])
         elif kind == "tmpfs":
             self._add(target, _in_memory(mount.get("tmpfs", {}).get("size")), readOnly=mount.get("read_only") or None)
         elif kind == "bind" and source:

@@ -58,6 +58,7 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     note = inside(cluster, notes, "site", "wget -q -O- $STORE/note")
     assert note.startswith("written at ") and note.split()[-1].isdecimal(), "by its name, on a port that is not listed"
     assert inside(cluster, notes, "site", "cat /run/secrets/store_password") == "change me\n"
+    assert inside(cluster, notes, "site", "/www/cgi-bin/who").startswith("Content-Type"), "the image's, in a volume"
     seen = inside(cluster, notes, "visitor", "wget -q -O- http://site:8080/; timeout 2 wget -O- note_store:5000/note")
     assert "<h1>Notes</h1>" in seen and "Connecting to note_store:5000 (" in seen and "written" not in seen
     assert f"[{first['note_store'][1]}/note-store] " in compose("logs", "note_store")
@@ -68,7 +69,7 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert [name for name in first if now[name][1] != first[name][1]] == ["site"]
     wait_for_page(cluster, now["site"][-1].partition("->")[0], folder / "index.html")
 
-    assert "volumes kept: notes" in compose("down")
+    assert "volumes kept: notes, scripts" in compose("down")
     assert [each for kind in ("Pod", "Service", "Secret", "NetworkPolicy") for each in notes.objects(kind)] == []
     compose("up", "note_store")
     assert inside(cluster, notes, "note-store", "cat /data/note").splitlines(keepends=True)[:-1] == [note]

@@ -19,6 +19,7 @@ class FakeVolumes:
         self.data: dict[str, bytes] = {}
         self.mounted: dict[tuple[str, str], str] = {}
         self.owned: dict[tuple[str, str], int] = {}
+        self.filled: dict[str, str] = {}  # path of a volume -> from where in an image
 
     async def folders(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()
@@ -56,6 +57,14 @@ class FakeVolumes:
     async def apply_fs_group(self, pod_uid: str, volume: str, path: str, ownership: FsGroupOwnership) -> None:
         await trio.lowlevel.checkpoint()
         self.owned[(pod_uid, volume)] = ownership.gid
+
+    async def may_fill(self, path: str) -> bool:
+        await trio.lowlevel.checkpoint()
+        return path not in self.filled
+
+    async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
+        await trio.lowlevel.checkpoint()
+        self.filled[path] = path_in_image
 
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
         await trio.lowlevel.checkpoint()

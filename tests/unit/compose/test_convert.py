@@ -127,6 +127,12 @@ def test_mounts_of_every_sort(everything) -> None:
     assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
 
 
+def test_a_volume_begins_with_the_images_files_unless_it_says_nocopy(folder) -> None:
+    template = find(of("volumes: ['data:/a:nocopy', /b]", "volumes: {data: }"), "Deployment", "web")["spec"]["template"]
+    names = {each["mountPath"]: each["name"] for each in template["spec"]["containers"][0]["volumeMounts"]}
+    assert template["metadata"]["annotations"] == {"orchestr8.io/fill-from-image": names["/b"]}
+
+
 def test_services_that_share_volumes_are_kept_on_one_node(everything) -> None:
     rules = [pod(everything, name).get("affinity", {}).get("podAffinity") for name in ("db", "web_1", "migrate")]
     assert rules[0] and rules[0] == rules[1] and rules[2] is None

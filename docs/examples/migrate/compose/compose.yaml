@@ -34,7 +34,9 @@ services:
     networks: [front, back]
     ports: ["${PORT:-8088}:8080"]
     secrets: [store_password]
-    volumes: [./index.html:/www/index.html:ro]
+    volumes:
+      - ./index.html:/www/index.html:ro
+      - scripts:/www/cgi-bin  # begins with what the image has there
 
   visitor:
     <<: *small
@@ -47,6 +49,7 @@ networks:
   back:
 volumes:
   notes:
+  scripts:
 secrets:
   store_password:
     file: ./store_password.txt

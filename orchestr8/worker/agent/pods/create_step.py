@@ -58,8 +58,11 @@ class CreateStep:
         assert sandbox is not None  # sync.py creates no container without a sandbox
         try:
             paths = {**observed.paths, **await self._node.volumes.image_paths(pod, container, sandbox)}
+            await self._node.volumes.fill_from_image(pod, container, sandbox, paths)
         except RuntimeFailed as error:
             return self._without_image(pod, container, error)
+        except VolumeFailed as error:
+            return self._problem(pod, container.name, "CreateContainerConfigError", error.message)
         try:
             variables = environment(
                 pod,

@@ -14,6 +14,7 @@ import msgspec
 from orchestr8.api.images.names import complete
 from orchestr8.api.pods.pod import Container, ImageVolumeSource, Pod, VolumeMount
 from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.environment import expand
 from orchestr8.worker.agent.host.base import Host
@@ -53,6 +54,25 @@ def image_volumes(pod: Pod, container: Container) -> dict[str, ImageVolumeSource
     """Return the source of each of the container's volumes that is an image."""
     mounted = {mount.name for mount in container.volume_mounts}
     return {volume.name: volume.image for volume in pod.spec.volumes if volume.image and volume.name in mounted}
+
+
+def mounts_to_fill(pod: Pod, container: Container) -> list[VolumeMount]:
+    """Return the mounts whose volumes, if they are empty, get what the image has there, because the pod asks for it.
+
+    Not with users of the pod's own: the image's files then have owners that mean nothing in a volume.
+    """
+    asked = pod.metadata.annotations.get(FILL_FROM_IMAGE)
+    if not asked or pod.spec.host_users is False:
+        return []
+    names = {
+        volume.name
+        for volume in pod.spec.volumes
+        if (volume.persistent_volume_claim is not None and not volume.persistent_volume_claim.read_only)
+        or (volume.empty_dir is not None and not volume.empty_dir.medium)
+    }.intersection(asked.split(","))
+    return [
+        each for each in container.volume_mounts if each.name in names and not (each.sub_path or each.sub_path_expr)
+    ]
 
 
 def resolve_mounts(
@@ -147,6 +167,14 @@ class PodVolumes:
             name: await self._runtime.mount_image(sandbox, name, complete(source.reference or ""))
             for name, source in image_volumes(pod, container).items()
         }
+
+    async def fill_from_image(self, pod: Pod, container: Container, sandbox: Sandbox, paths: Mapping[str, str]) -> None:
+        """Fill the empty ones of ``mounts_to_fill``. Raises RuntimeFailed and VolumeFailed."""
+        for mount in mounts_to_fill(pod, container):
+            if await self._host.volumes.may_fill(paths[mount.name]):
+                name = f"{container.name}.image"  # no volume has a dot in its name
+                root = await self._runtime.mount_image(sandbox, name, complete(container.image or ""))
+                await self._host.volumes.fill(paths[mount.name], root, mount.mount_path)
 
     async def container_mounts(
         self, pod: Pod, container: Container, paths: Mapping[str, str], environment: Mapping[str, str]

@@ -104,6 +104,15 @@ class VolumeHost(Protocol):
         """Give the volume's files to the group, once for each pod. Raises VolumeFailed."""
         ...
 
+    async def may_fill(self, path: str) -> bool:
+        """Return whether a volume is an empty folder that this node made itself. Raises VolumeFailed."""
+        ...
+
+    async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
+        """Copy a folder of an image into a volume that ``may_fill``, unless it is no longer empty. Raises
+        VolumeFailed."""
+        ...
+
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
         """Return a mount of ``path`` inside the volume at ``root``. If it is not there, ``make`` makes it as a folder.
 

@@ -17,7 +17,7 @@ import re
 from pathlib import Path
 
 _OPEN_TREE, _MOVE_MOUNT, _OPENAT2, _MOUNT_SETATTR = 428, 429, 437, 442
-_RESOLVE_NO_MAGICLINKS, _RESOLVE_BENEATH = 0x02, 0x08
+_RESOLVE_NO_MAGICLINKS, _RESOLVE_BENEATH, _RESOLVE_IN_ROOT = 0x02, 0x08, 0x10
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_FROM_DESCRIPTOR = 1, 4
 _MS_BIND, _MS_REC, _MS_SLAVE = 0x1000, 0x4000, 1 << 19
@@ -44,7 +44,16 @@ class _MountAttr(ctypes.Structure):
 
 def open_beneath(folder: int, path: str) -> int:
     """Return a descriptor (O_PATH) of ``path`` below the open ``folder``. Raises OSError; EXDEV: it leads out."""
-    how = _OpenHow(os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_BENEATH | _RESOLVE_NO_MAGICLINKS)
+    return _open(folder, path, _OpenHow(os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_BENEATH | _RESOLVE_NO_MAGICLINKS))
+
+
+def open_folder_in_root(root: int, path: str) -> int:
+    """Return a descriptor (O_PATH) of the folder at ``path`` for a process with this ``root``. Raises OSError."""
+    flags = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
+    return _open(root, path, _OpenHow(flags, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS))
+
+
+def _open(folder: int, path: str, how: _OpenHow) -> int:
     return _checked(
         _libc.syscall(_OPENAT2, folder, path.encode(), ctypes.byref(how), ctypes.c_size_t(ctypes.sizeof(how))), path
     )

@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from orchestr8.worker.agent.host.volumes import archive
+from orchestr8.worker.agent.host.volumes import archive, image_files
 from orchestr8.worker.agent.host.volumes.base import (
     ArchiveReceiver,
     FsGroupOwnership,
@@ -82,6 +82,13 @@ class LinuxVolumes:
 
     async def apply_fs_group(self, pod_uid: str, volume: str, path: str, ownership: FsGroupOwnership) -> None:
         await self._thread(self._own, pod_uid, volume, path, ownership)
+
+    async def may_fill(self, path: str) -> bool:
+        is_own = Path(path).parent.parent in (self._folders.root, self._pods)
+        return is_own and await self._thread(image_files.is_empty, path)
+
+    async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
+        await self._thread(image_files.fill, path, image_root, path_in_image)
 
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
         return await self._thread(self._parts.sub_path, pod_uid, place, root, path, make)
