@@ -145,7 +145,7 @@ def _used(section: str, model: Model, services: Mapping[str, Service]) -> dict[s
     for name, service in services.items():
         for each in service.get(section, ()):
             source = each if section == "networks" else each.get("source")
-            if not source or (section == "volumes" and each["type"] != "volume"):
+            if section == "volumes" and (each["type"] != "volume" or not source):
                 continue
             if source not in defined:
                 hint = "; a folder is written ./FOLDER" if section == "volumes" else ""

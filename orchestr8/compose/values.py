@@ -205,7 +205,7 @@ def protocol(value: Any) -> str:
 def ports(value: Any) -> list[Fields]:
     """Return the ports of ``[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]``, in which both may be ranges."""
     if isinstance(value, dict):
-        return [{"mode": "ingress", "protocol": "tcp", **value}]
+        return [value | {"mode": value.get("mode") or "ingress", "protocol": value.get("protocol") or "tcp"}]
     match = _PORT.fullmatch(text(value))
     if match is None:
         raise ValueError(f"{value!r}: write [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]")

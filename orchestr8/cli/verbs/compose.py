@@ -23,6 +23,30 @@ from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.names import host_port
 
+# Docker's other verbs, and what does their work
+_INSTEAD = {
+    "config": "orchestr8 compose convert",
+    "build": "podman build, podman save and orchestr8 image load",
+    "cp": "orchestr8 cp -n PROJECT FILE POD:PATH",
+    "exec": "orchestr8 exec -n PROJECT -it deploy/SERVICE -- COMMAND",
+    "restart": "orchestr8 rollout restart -n PROJECT deploy/SERVICE",
+    "run": "orchestr8 run -n PROJECT -it --rm NAME --image IMAGE",
+    "scale": "orchestr8 scale -n PROJECT deploy/SERVICE --replicas N",
+    "start": "orchestr8 compose up",
+    "stop": "orchestr8 compose down, which keeps the volumes",
+}
+
+
+class _Verbs(click.Group):
+    """Say what to type for a verb that only Docker has."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in _INSTEAD and not ctx.resilient_parsing:
+            raise click.UsageError(f"there is no `compose {args[0]}`: use {_INSTEAD[args[0]]}", ctx)
+        return super().resolve_command(ctx, args)
+
 
 def _with_project_options(*file_flags: str, hidden: bool = True) -> Callable[[F], F]:
     """Add the options that choose a project. They stand before the verb, as with Docker, or behind it."""
@@ -60,6 +84,7 @@ _dry_run = click.option("--dry-run", is_flag=True, help="Say what would change, 
 
 
 @click.group(
+    cls=_Verbs,
     epilog="""\b
 Examples:
   orchestr8 compose up                            compose.yaml of this folder, and wait until it runs
@@ -68,7 +93,7 @@ Examples:
   orchestr8 compose logs -f web
   orchestr8 compose down                          remove it, and keep its volumes
   orchestr8 compose convert > app.yaml            its objects, for `orchestr8 apply -f`
-"""
+""",
 )
 @_with_project_options("-f", hidden=False)
 @with_cluster_options(hidden=True)

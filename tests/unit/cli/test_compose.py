@@ -191,3 +191,8 @@ def test_convert_needs_no_cluster_and_says_what_apply_will_not_do() -> None:
     assert {each["metadata"]["namespace"] for each in objects} == {"shop"}
     assert "services.web.depends_on: `apply` starts all at once" in warnings
     assert [each["metadata"]["namespace"] for each in convert("-n", "other")[0]] == ["other"] * len(objects)
+
+
+def test_a_verb_that_only_docker_has_names_ours() -> None:
+    result = CliRunner().invoke(main, ["compose", "exec", "web", "sh"])
+    assert result.exit_code == 2 and "orchestr8 exec -n PROJECT" in result.stderr

@@ -102,6 +102,7 @@ def test_commands_are_split_as_by_docker(folder) -> None:
         (one_service("volumes: ['data:/data']"), "volumes: 'data' is not in the top-level volumes"),
         (one_service("networks: [back]"), "'back' is not in the top-level networks"),
         (one_service("secrets: [key]"), "'key' is not in the top-level secrets"),
+        (one_service("secrets: ['${UNSET}']"), "'' is not in the top-level secrets"),
         (one_service("depends_on: [db]"), "depends_on: there is no service 'db'"),
         (one_service("depends_on: [db]", "  db: {image: a, profiles: [p]}"), "db needs --profile p"),
         (one_service("depends_on: [db]", "  db: {image: a, depends_on: [web]}"), "depend on each other"),
