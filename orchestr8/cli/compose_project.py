@@ -17,7 +17,7 @@ from orchestr8.api.status import document_is_ready
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, ResourceRef
-from orchestr8.cli.failures import NOT_FOUND, TIMED_OUT, Failure
+from orchestr8.cli.failures import FAILED, NOT_FOUND, TIMED_OUT, Failure
 from orchestr8.cli.rollouts import PodProblemFinder, rollout_progress
 from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.delete import wait_gone
@@ -266,31 +266,31 @@ class Up:
         if (name, condition) in self._reached:
             return
         item = self._objects.ref(*_key(self._conversion.services[name][-1]))
-        try:
-            # A Job may be a server that is not to be restarted, so its end is awaited only if somebody asks for that.
-            if condition == _STARTED or (item.resource.kind == "Job" and condition != _COMPLETED):
-                self._wait_for_a_pod(name, item, must_be_ready=condition == _HEALTHY)
-            else:
-                wait_rolled_out(self._cluster, item, item.namespace, self._deadline - time.monotonic())
-        except Failure as failure:
-            if item.resource.kind == "Deployment" and any(map(_has_succeeded_before, self._pods(name))):
-                hint = 'a service that is meant to end says `restart: "no"`'
-                raise Failure(f"{name} ends by itself and is started again", hint, failure.exit_code) from failure
-            raise
+        if condition != _COMPLETED:
+            self._wait_for_a_pod(name, item, must_be_ready=condition == _HEALTHY)
+        # A Job may be a server that is not to be restarted, so its end is awaited only if somebody asks for that.
+        if condition == _COMPLETED or (condition == _HEALTHY and item.resource.kind != "Job"):
+            wait_rolled_out(self._cluster, item, item.namespace, self._deadline - time.monotonic())
         self._reached.add((name, condition))
 
     def _wait_for_a_pod(self, name: str, item: ResourceRef, *, must_be_ready: bool) -> None:
         finder = PodProblemFinder(self._cluster)
         with output.ProgressLine() as progress:
             while not rollout_progress(workload := self._cluster.get(item))[0]:
-                if any(map(document_is_ready if must_be_ready else _has_started, self._pods(name))):
+                pods = self._pods(name)
+                if any(map(document_is_ready if must_be_ready else _has_started, pods)):
                     return
                 is_late = time.monotonic() >= self._deadline
                 finder.look(workload, at_once=is_late)
-                problem = finder.problem or {"cause": "no pod runs yet", "remedy": "orchestr8 compose ps"}
+                if finder.problem and any(map(_is_restarted_after_success, pods)):
+                    hint = 'a service that is meant to end says `restart: "no"`'
+                    raise Failure(f"{name} ends by itself and is started again", hint)
+                waiting = f"no pod is {'ready' if must_be_ready else 'running'} yet"
+                problem = finder.problem or {"cause": waiting, "remedy": "orchestr8 compose ps"}
+                text = f"{item.text}: {problem['cause']}"
                 if is_late or finder.is_hopeless:
-                    raise Failure(f"{item.text}: {problem['cause']}", problem["remedy"], TIMED_OUT if is_late else 1)
-                progress.update(f"{item.text}: {problem['cause']}")
+                    raise Failure(text, problem["remedy"], TIMED_OUT if is_late else FAILED)
+                progress.update(text)
                 time.sleep(_POLL_SECONDS)
 
     def _pods(self, name: str) -> list[Object]:
@@ -302,6 +302,8 @@ def _has_started(pod: Object) -> bool:
     return pod.get("status", {}).get("phase") in ("Running", "Succeeded")
 
 
-def _has_succeeded_before(pod: Object) -> bool:
-    statuses = pod.get("status", {}).get("containerStatuses") or ()
-    return any((each.get("lastState") or {}).get("terminated", {}).get("exitCode") == 0 for each in statuses)
+def _is_restarted_after_success(pod: Object) -> bool:
+    return any(
+        "waiting" in each.get("state", {}) and each.get("lastState", {}).get("terminated", {}).get("exitCode") == 0
+        for each in pod.get("status", {}).get("containerStatuses") or ()
+    )

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.api import until
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.space import Space, space
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "docs" / "examples" / "migrate"
@@ -75,6 +75,19 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert inside(cluster, notes, "note-store", "cat /data/note").splitlines(keepends=True)[:-1] == [note]
     compose("down", "-v")
     assert notes.objects("PersistentVolumeClaim") == []
+
+
+def test_a_service_that_ends_without_saying_so_is_told_what_to_say(
+    cluster: Cluster, shop: Space, tmp_path: Path
+) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {once: {image: 'registry.lab:5000/web:1', command: 'true'}}")
+    command = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={tmp_path}", ORCHESTR8, "compose", "-p", shop.name]
+
+    def up() -> str:  # it is ready for the moment that it runs, and `up` may see that
+        line = [*command, "-f", str(tmp_path / "compose.yaml"), "up"]
+        return cluster.lab["m1"].run(line, check=False, timeout_seconds=LONG_SECONDS).stderr
+
+    until("up names the remedy", up, holds=lambda said: '`restart: "no"`' in said, seconds=120)
 
 
 def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
