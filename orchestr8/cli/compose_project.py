@@ -24,7 +24,7 @@ from orchestr8.cli.verbs.delete import wait_gone
 from orchestr8.cli.verbs.rollout import wait_rolled_out
 from orchestr8.client.manifests import Manifest
 from orchestr8.client.resources import Resource
-from orchestr8.compose.convert import BIND_NODE, NO_NODE, Conversion, ExternalObject
+from orchestr8.compose.convert import BIND_NODE, NO_NODE, ConvertedProject, ExternalObject
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, SERVICE_LABEL, Object, label_value
 from orchestr8.compose.project import Project
 from orchestr8.compose.workloads import SPEC_DIGEST
@@ -132,7 +132,9 @@ class ProjectObjects:
 class Up:
     """Apply the objects of a project, each service when what it depends on is there."""
 
-    def __init__(self, objects: ProjectObjects, project: Project, conversion: Conversion, wait_seconds: float) -> None:
+    def __init__(
+        self, objects: ProjectObjects, project: Project, conversion: ConvertedProject, wait_seconds: float
+    ) -> None:
         self._objects, self._cluster = objects, objects.cluster
         self._project, self._conversion = project, conversion
         self._deadline = time.monotonic() + wait_seconds

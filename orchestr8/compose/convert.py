@@ -30,7 +30,7 @@ class ExternalObject:
 
 
 @dataclass(frozen=True, slots=True)
-class Conversion:
+class ConvertedProject:
     """Hold the objects of a project, without a namespace. ``services`` has those of each, with its workload last."""
 
     claims: list[Object]
@@ -43,7 +43,7 @@ class Conversion:
         return [*self.claims, *(each for objects in self.services.values() for each in objects)]
 
 
-def convert(project: Project, sources: BindSources) -> Conversion:
+def convert(project: Project, sources: BindSources) -> ConvertedProject:
     """Return the objects of a project. Raises ManifestError, which names every key that keeps it from running."""
     notes = Notes()
     notes.warnings.extend(f"the variable {name} is not set, and stands for nothing" for name in project.unset_variables)
@@ -58,7 +58,9 @@ def convert(project: Project, sources: BindSources) -> Conversion:
     _check_distinct({f"services.{name}": objects for name, objects in services.items()}, notes)
     if refusals := list(dict.fromkeys(notes.refusals)):
         raise ManifestError(project.where, refusals[0] if len(refusals) == 1 else "\n  ".join(["", *refusals]))
-    return Conversion(list(claims.values()), services, list(_externals(project)), list(dict.fromkeys(notes.warnings)))
+    return ConvertedProject(
+        list(claims.values()), services, list(_externals(project)), list(dict.fromkeys(notes.warnings))
+    )
 
 
 def _name_what_is_not_done(project: Project, notes: Notes) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from orchestr8.compose.convert import Conversion, convert
+from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
@@ -31,14 +31,14 @@ def one_service(keys: str, rest: str = "") -> str:
     return f"services:\n  web: {{image: app, {keys}}}\n{rest}"
 
 
-def converted(options: Options | None = None, node: str = "") -> Conversion:
+def converted(options: Options | None = None, node: str = "") -> ConvertedProject:
     return convert(load(options or Options()), BindSources(node, read_local))
 
 
-def find(conversion: Conversion, kind: str, name: str) -> dict[str, Any]:
+def find(conversion: ConvertedProject, kind: str, name: str) -> dict[str, Any]:
     (found,) = (each for each in conversion.objects if (each["kind"], each["metadata"]["name"]) == (kind, name))
     return found
 
 
-def pod(conversion: Conversion, service: str) -> dict[str, Any]:
+def pod(conversion: ConvertedProject, service: str) -> dict[str, Any]:
     return conversion.services[service][-1]["spec"]["template"]["spec"]

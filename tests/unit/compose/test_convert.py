@@ -10,22 +10,22 @@ import pytest
 
 from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import keys, shapes
-from orchestr8.compose.convert import Conversion
+from orchestr8.compose.convert import ConvertedProject
 from orchestr8.worker.agent.environment import expand
 from tests.unit.compose.samples import SAMPLES, converted, find, one_service, pod, write
 
 
 @pytest.fixture(scope="module")
-def everything() -> Conversion:
+def everything() -> ConvertedProject:
     return converted(SAMPLES["everything"])
 
 
-def of(keys: str, rest: str = "", node: str = "") -> Conversion:
+def of(keys: str, rest: str = "", node: str = "") -> ConvertedProject:
     write({"compose.yaml": one_service(keys, rest)})
     return converted(node=node)
 
 
-def mounted(conversion: Conversion, service: str, target: str) -> dict:
+def mounted(conversion: ConvertedProject, service: str, target: str) -> dict:
     spec = pod(conversion, service)
     (mount,) = (each for each in spec["containers"][0]["volumeMounts"] if each["mountPath"] == target)
     (volume,) = (each for each in spec["volumes"] if each["name"] == mount["name"])
