@@ -37,6 +37,7 @@ LINES = {
     "describe": "describe pod web",
     "explain": "explain pod.spec",
     "diff": "diff -f {home}/pod.yaml",
+    "compose": "compose -p default ps",
     "completion": "completion bash",
     "kubectl": "kubectl --help",
     "replace": "replace -f {home}/pod.yaml",
