@@ -39,6 +39,11 @@ exec /sbin/init systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup
 """
 
 
+def addresses(*names: str) -> dict[str, str]:
+    """Give the systems the addresses of the manual: 10.0.0.1 and those after it."""
+    return {name: f"10.0.0.{number}" for number, name in enumerate(names, start=1)}
+
+
 @contextmanager
 def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> Iterator[dict[str, Machine]]:
     """Boot systems by name, each with its address in a network of /24, on disks that begin as ``root``.

@@ -15,7 +15,7 @@ import pytest
 from tests.install import debian, dist, readme
 from tests.install.conftest import FILE
 from tests.install.looks import CONFIG_MAP, members, ready_pods, status, traces
-from tests.install.machine import Machine, machines
+from tests.install.machine import Machine, addresses, machines
 
 Hosts = dict[str, Machine]
 
@@ -38,8 +38,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def hosts(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
-    addresses = {name: f"10.0.0.{number}" for number, name in enumerate((*MASTERS, "w1", "w2"), start=1)}
-    with machines(root_of("trixie"), addresses) as booted:
+    with machines(root_of("trixie"), addresses(*MASTERS, "w1", "w2")) as booted:
         for host in booted.values():
             host.put(dist.built(), FILE)
         yield booted

@@ -179,7 +179,7 @@ def test_master_and_worker_get_the_processor_before_pods_do(worker: Machine) -> 
 def test_what_runs_beside_the_worker_outlives_it(worker: Machine) -> None:
     """Stands for a container's keeper where Podman is told to use plain cgroups: it stays in our unit's cgroup."""
     script = (
-        "group=$(systemctl show -P ControlGroup orchestr8-worker); sleep 100000 & "
+        "group=$(systemctl show -P ControlGroup orchestr8-worker); sleep 100000 >/dev/null 2>&1 & "
         "for root in /sys/fs/cgroup/systemd /sys/fs/cgroup; do"
         " echo $! > $root/$group/cgroup.procs && break; done; echo $!"
     )
