@@ -98,6 +98,8 @@ def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) 
     assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
     for name in MASTERS:
         assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""
+    checked = cluster["m1"].run("orchestr8", "doctor", "--all", check=False)  # within the limits of the real units
+    assert checked.returncode in (0, 1) and not re.search("not checked|not known", checked.stdout), checked.stdout
     cluster["m1"].type("orchestr8 example | orchestr8 apply -f - --wait")
     cluster["m1"].run("orchestr8", "apply", "-f", "-", input=CONFIG_MAP % "before")
 

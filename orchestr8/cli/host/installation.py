@@ -35,7 +35,7 @@ def place_files() -> None:
     """Write what the host's own programs read of this version: completion, manual pages, and systemd's units."""
     with reporting_errors(of_api=False):
         terminal_files.place()
-    click.echo(f"wrote completion for bash, zsh and fish, and manual pages, below {terminal_files.SHARE}")
+    click.echo("wrote completion for bash, zsh and fish, and manual pages")
     if units.has_systemd():
         for path in units.place_units():
             click.echo(f"wrote {path}")

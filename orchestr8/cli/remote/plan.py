@@ -14,7 +14,7 @@ from typing import Literal
 from orchestr8.cli.remote.cluster_file import NAME, WantedHost, parse_login
 from orchestr8.cli.remote.observed import ClusterState, SeenHost
 from orchestr8.errors import Conflict
-from orchestr8.release.manifest import Manifest, version_order
+from orchestr8.release.manifest import ReleaseManifest, version_order
 
 Action = Literal["install", "start", "init", "delete node", "join", "back up", "replace", "upgrade", "uninstall"]
 
@@ -61,7 +61,9 @@ def masters_among(hosts: Sequence[SeenHost]) -> list[SeenHost]:
     return sorted((host for host in hosts if "master" in host.roles), key=lambda host: not _runs(host, "master"))
 
 
-def plan_growth(hosts: Sequence[SeenHost], cluster: ClusterState | None, program: Manifest | None) -> list[SshStep]:
+def plan_growth(
+    hosts: Sequence[SeenHost], cluster: ClusterState | None, program: ReleaseManifest | None
+) -> list[SshStep]:
     """Return the steps that give the hosts their roles. ``cluster`` is None if no master answers.
 
     While masters that have been set up do not run, the plan only starts them: what else is to do, they have to say.
@@ -101,7 +103,7 @@ def plan_growth(hosts: Sequence[SeenHost], cluster: ClusterState | None, program
     return [*(SshStep("install", host) for host in bare), *steps]
 
 
-def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: Manifest) -> list[SshStep]:
+def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: ReleaseManifest) -> list[SshStep]:
     """Return the steps that bring the hosts to the program's version: masters, the leader last, then workers."""
     masters = masters_among(hosts)
     members = [host for host in hosts if host.roles]
@@ -196,7 +198,7 @@ def _joins(missing: Sequence[tuple[SeenHost, str]]) -> list[SshStep]:
     return [SshStep("join", host, role, host.wanted.address) for host, role in missing]
 
 
-def _needs_program(host: SeenHost, program: Manifest | None) -> bool:
+def _needs_program(host: SeenHost, program: ReleaseManifest | None) -> bool:
     """Return whether the host gets the file. One that has joined keeps its version until an upgrade."""
     if not (host.has_program and host.has_units):
         return True
@@ -246,7 +248,7 @@ def _names_taken(missing: Sequence[tuple[SeenHost, str]], cluster: ClusterState)
             )
 
 
-def _unfit_program(hosts: Sequence[SeenHost], program: Manifest | None) -> Iterator[str]:
+def _unfit_program(hosts: Sequence[SeenHost], program: ReleaseManifest | None) -> Iterator[str]:
     for host in hosts:
         if program is None:
             yield "this orchestr8 did not come from the one file, which the hosts get: name that with --program"
@@ -254,7 +256,7 @@ def _unfit_program(hosts: Sequence[SeenHost], program: Manifest | None) -> Itera
             yield f"{host} is {host.architecture}, the file is for {program.architecture}: name another with --program"
 
 
-def _other_versions(cluster: ClusterState | None, program: Manifest) -> Iterator[str]:
+def _other_versions(cluster: ClusterState | None, program: ReleaseManifest) -> Iterator[str]:
     running = {each.version for each in cluster.masters.values() if each.is_up} if cluster else set()
     if others := sorted(running - {program.version}):
         yield (
@@ -268,7 +270,7 @@ def _running_versions(host: SeenHost, cluster: ClusterState) -> set[str]:
     return {each.version for each in known if each is not None and each.version}
 
 
-def _no_way(host: SeenHost, versions: set[str], program: Manifest) -> Iterator[str]:
+def _no_way(host: SeenHost, versions: set[str], program: ReleaseManifest) -> Iterator[str]:
     for version in sorted(versions):
         if version_order(version) < version_order(program.upgrades_from):
             yield f"{host} runs {version}, and the file needs {program.upgrades_from} or newer: take that first"

@@ -118,7 +118,7 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     ):
         _remove(folder)
     if terminal_files.remove():
-        click.echo(f"removed completion and manual pages from {terminal_files.SHARE}")
+        click.echo("removed completion and manual pages")
     if units.has_user():
         units.call("userdel", units.USER)
         click.echo(f"removed the system user {units.USER}")

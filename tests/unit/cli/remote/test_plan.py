@@ -11,12 +11,12 @@ from orchestr8.cli.remote import plan
 from orchestr8.cli.remote.cluster_file import Login, WantedHost
 from orchestr8.cli.remote.observed import ClusterState, JoinedRole, SeenHost, SeenMember
 from orchestr8.errors import Conflict
-from orchestr8.release.manifest import Manifest
+from orchestr8.release.manifest import ReleaseManifest
 
 OURS = frozenset({b"ours"})
 ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate(("m1", "m2", "m3", "w1", "w2"), start=1)}
 SIZES = {"stub_bytes": 1, "stub_sha256": "", "archive_bytes": 1, "archive_sha256": "", "tree_bytes": 1}
-FILE = Manifest(version="0.2", commit="", architecture="x86_64", upgrades_from="0.1.0", **SIZES)
+FILE = ReleaseManifest(version="0.2", commit="", architecture="x86_64", upgrades_from="0.1.0", **SIZES)
 
 
 def bare(name, *roles, **facts):
