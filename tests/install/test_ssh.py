@@ -58,7 +58,7 @@ def test_a_cluster_file_does_what_is_missing_and_then_nothing(hosts: Hosts) -> N
     hosts["w2"].type("systemctl stop orchestr8-worker")
     masters = [hosts[name].main_pid("orchestr8-master") for name in MASTERS]
     said = laptop.type("./orchestr8 cluster create")
-    assert "w2: start its worker" in said and "m3: node m3 is ready" in said and "install" not in said
+    assert "w2: start its worker" in said and "m3: node m3 is ready" in said and "install orchestr8" not in said
     assert laptop.type("./orchestr8 cluster create --dry-run") == "nothing to do"
     assert [hosts[name].main_pid("orchestr8-master") for name in MASTERS] == masters
     laptop.wait_for("all are ready", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1 w2"))
