@@ -136,9 +136,11 @@ def parse_host(wanted: WantedHost, printed: str) -> SeenHost:
 def parse_cluster(master_list: str, node_list: str) -> ClusterState:
     """Return the cluster of `orchestr8 master list -o json` and of `orchestr8 get nodes -o json`."""
     answer = json.loads(master_list)
+    versions = {each["name"]: each.get("version") or "" for each in answer["masters"]}
+    versions[answer["answeredBy"]] = answer["version"]
     masters = {
         each["name"]: SeenMember(
-            each["address"].rpartition(":")[0].strip("[]"), each.get("version") or "", each["connected"]
+            each["address"].rpartition(":")[0].strip("[]"), versions[each["name"]], each["connected"]
         )
         for each in answer["masters"]
     }

@@ -258,7 +258,7 @@ def _unfit_program(hosts: Sequence[SeenHost], program: ReleaseManifest | None) -
 
 def _other_versions(cluster: ClusterState | None, program: ReleaseManifest) -> Iterator[str]:
     running = {each.version for each in cluster.masters.values() if each.is_up} if cluster else set()
-    if others := sorted(running - {program.version}):
+    if others := sorted(running - {program.version, ""}):
         yield (
             f"the masters run {', '.join(others)} and the file is {program.version}: name their file with --program,"
             " or first: orchestr8 cluster upgrade"

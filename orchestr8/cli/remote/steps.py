@@ -145,6 +145,8 @@ class Hosts:
         click.echo(f"{host}: runs {version}")
 
     def _wait_until_healthy(self, host: SeenHost, version: str) -> None:
+        if "master" in host.roles:  # masters of the first release do not tell each other's versions: ask this one
+            self._master, self._kubeconfig = host, ""
         deadline = time.monotonic() + _HEALTHY_SECONDS
         while True:
             with contextlib.suppress(Failure):  # the masters may be choosing a leader

@@ -78,7 +78,8 @@ class HostRoutes:
         try:
             await self._commands.ip(f"addr delete {GATEWAY}/32 dev lo")
         except NetworkFailed as error:
-            if "Cannot assign requested address" not in error.message:
+            # It is gone already, in the words of older and of newer kernels.
+            if "Cannot assign requested address" not in error.message and "Address not found" not in error.message:
                 raise
 
 
