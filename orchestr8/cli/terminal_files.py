@@ -10,7 +10,6 @@ from orchestr8.cli import manual
 from orchestr8.cli.verbs import completion
 from orchestr8.release.versions import make_open_folder
 
-SHARE = Path("/usr/local/share")
 PAGES = "usr/local/share/man/man1"
 SCRIPTS = {
     "bash": "usr/local/share/bash-completion/completions/orchestr8",

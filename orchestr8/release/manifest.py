@@ -39,9 +39,6 @@ class ReleaseManifest(msgspec.Struct, frozen=True, kw_only=True):
     tree_bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_TREE_BYTES)]  # of all files in the archive
 
 
-Manifest = ReleaseManifest
-
-
 def version_order(version: str) -> tuple[int, ...]:
     """Return what versions are sorted by. Builds that differ only after the ``+`` are equal; no version is lowest."""
     numbers = re.match(r"v?([0-9]{1,20}(?:\.[0-9]{1,20})*)", version)
