@@ -136,7 +136,7 @@ def _is_within(before: object, after: object) -> bool:
 
 
 def _containers(hosts: Hosts) -> list[str]:
-    listing = "podman ps --all --format '{{.ID}} {{.Pid}} {{.StartedAt}} {{.State}}'"
+    listing = "podman ps --format '{{.ID}} {{.Pid}} {{.StartedAt}}'"
     containers = sorted(line for name in ("m3", "w1") for line in hosts[name].type(listing).splitlines())
     assert len(containers) >= 2
     return containers
