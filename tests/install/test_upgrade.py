@@ -6,6 +6,7 @@ The tests are the chapters of one story: each begins where the one before has le
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from orchestr8.release.versions import FOLDER
+from orchestr8.release import file
+from orchestr8.release.versions import FOLDER, Versions
 from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 
@@ -26,7 +28,7 @@ _DETACHED = "systemd-run --collect --setenv=HOME=/root --property=TimeoutStopSec
 _GET_PAGES = """while :; do for node in m2 w1; do
   if (exec 3<>/dev/tcp/$node/30080 && printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3 && read -t 30 -u 3 _ code _ &&
       [ $code = 200 ]); then echo ok; else echo "failed at $node, $(date +%T)"; fi
-done; sleep 0.2; done"""
+done; sleep 0.3; done"""
 _WRITE_OBJECTS = """while :; do
   name=load-$((++count)); sleep 2
   said=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $said"
@@ -54,9 +56,17 @@ class Cluster:
         answer: dict[str, Any] = json.loads(self.m1.text("orchestr8", *words, "-o", "json"))
         return answer
 
-    def record(self) -> dict[str, Any]:
-        done = self.m1.run("orchestr8", "upgrade", "-o", "json", check=False)
-        return {} if done.returncode else json.loads(done.stdout)["upgrade"]
+    def record(self) -> dict[str, Any] | None:
+        record: dict[str, Any] | None = self.get("upgrade")["upgrade"]
+        return record
+
+    def wait_until(self, name: str, condition: str) -> None:
+        """Wait for a shell's condition on that host, looking seldom: each look may start the program."""
+        loop = f"until {{ {condition}; }} >/dev/null 2>&1; do sleep 1; done"
+        done = self.hosts[name].run(
+            "timeout", str(_SECONDS), "sh", "-c", loop, check=False, timeout_seconds=2 * _SECONDS
+        )
+        assert done.returncode == 0, f"never on {name}: {condition}\n{self._journals()}"
 
     def versions(self) -> dict[str, str]:
         """Return what the processes of each host say that they are."""
@@ -95,19 +105,27 @@ class Cluster:
 
 
 @pytest.fixture(scope="module")
-def cluster(root_of: Callable[[str], Path]) -> Iterator[Cluster]:
+def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     roots = {name: root_of(debian.RELEASES[number % 2]) for number, name in enumerate(HOSTS)}
     with machines(roots, HOSTS) as hosts:
-        made = Cluster(hosts)
-        made.m1.put(dist.built(), "/root/orchestr8")
-        create = ["cluster", "create", "--masters", ",".join(MASTERS), "--workers", "m2,w1,w2"]
-        made.m1.run("/root/orchestr8", *create, timeout_seconds=_SECONDS)
+        # Installing is not what is tested here: the file is unpacked once instead of twice on each host.
+        unpacked = Versions(tmp_path_factory.mktemp("versions") / "orchestr8")
+        unpacked.place(file.load(dist.built(), [dist.key().public_key()]))
+        for host in hosts.values():
+            host.put(unpacked.folder, str(FOLDER))
+        shutil.rmtree(unpacked.folder)
+        made, command = Cluster(hosts), f"{FOLDER}/{dist.version()}/bin/orchestr8"
+        made.m1.run(command, "master", "init", "--no-tokens", f"--address={made.m1.address}")
+        for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):
+            token = made.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
+            flags = ["--master"] if role == "master" else []
+            hosts[name].run(command, "join", *flags, f"{made.m1.address}:7443", input=token)
         made.m1.run("orchestr8", "cordon", "w2")
         hosts["w2"].run("systemctl", "disable", "--now", "orchestr8-worker")
         hosts["w2"].power_off()
         made.m1.type("orchestr8 example | orchestr8 apply -f - --wait")
         assert {pod["spec"]["nodeName"] for pod in made.get("get", "pods")["items"]} == {"m2", "w1"}
-        made.m1.wait_for("w2 is away", lambda: "NotReady" in made.m1.text("orchestr8", "get", "node", "w2"))
+        made.wait_until("m1", "orchestr8 get node w2 | grep NotReady")
         yield made
 
 
@@ -148,11 +166,11 @@ def test_it_outlives_terminal_and_leader_stops_at_a_failing_node_and_goes_back(c
         assert cluster.record()["backup"] in m1.text("orchestr8", "backup", "list")
 
         m1.type(f"{_DETACHED} --unit=terminal orchestr8 upgrade --resume")
-        m1.wait_for("the next master switches", lambda: "switching" in cluster.record().get("line", ""))
+        cluster.wait_until("m1", "orchestr8 upgrade -o json | grep Switching")
         m1.run("systemctl", "stop", "terminal")
         killed = cluster.hosts[cluster.get("status")["leader"]]
         killed.run("systemctl", "kill", "--signal=KILL", "orchestr8-master")
-        m1.wait_for("a master answers", cluster.record)
+        cluster.wait_until("m1", "orchestr8 upgrade -o json")
         said = cluster.upgrade(code=1)
         assert f"worker w1: orchestr8-worker.service did not start ({dist.FAILURE}); {old} was put back" in said
         assert cluster.versions() == dict.fromkeys(HOSTS, old) | dict.fromkeys(MASTERS, new)
@@ -178,11 +196,12 @@ def test_a_version_from_the_configured_place_costs_no_request_and_no_container(c
 
 
 def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster: Cluster) -> None:
-    m1, w2, old, new = cluster.m1, cluster.hosts["w2"], dist.version(), dist.later(2)
+    w2, old, new = cluster.hosts["w2"], dist.version(), dist.later(2)
 
     def stopped() -> str:
-        m1.wait_for("it has stopped", lambda: cluster.record().get("state") == "Stopped", _SECONDS)
-        return str(cluster.record()["message"])
+        cluster.wait_until("w2", """grep '"failure":"[^"]' /run/orchestr8/upgrade/outcome.json""")
+        cluster.wait_until("m1", "orchestr8 upgrade -o json | grep Stopped")
+        return cluster.upgrade(code=1)
 
     def in_use() -> str:
         return w2.text("readlink", f"{FOLDER}/current")
@@ -196,9 +215,7 @@ def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster
     w2.write(_DROP_IN, f"[Service]\nExecStartPre=/bin/sh -c '[ $$(readlink {FOLDER}/current) = {old} ] || sleep 999'\n")
     w2.run("systemctl", "daemon-reload")
     cluster.upgrade("--resume", "--timeout=15m", "-o", "json")
-    w2.wait_for(
-        "it is on trial", lambda: w2.shown("orchestr8-worker", "SubState") == {"SubState": "start-pre"}, _SECONDS
-    )
+    cluster.wait_until("w2", "systemctl show --property=SubState orchestr8-worker | grep start-pre")
     w2.type(f"mv {FOLDER}/{new}/bin {FOLDER}/{new}/away; rm {_DROP_IN}")
     w2.power_off()
     w2.boot()
@@ -206,6 +223,6 @@ def test_a_node_that_returns_gets_it_despite_a_full_disk_and_a_power_cut(cluster
     assert in_use() == old
 
     w2.type(f"mv {FOLDER}/{new}/away {FOLDER}/{new}/bin")
-    m1.wait_for("w2 is back", lambda: "NotReady" not in m1.text("orchestr8", "get", "node", "w2"))
+    cluster.wait_until("m1", "orchestr8 get node w2 | grep -w Ready")
     assert f"done: every host runs {new}\n" in cluster.upgrade("--resume")
     assert cluster.versions() == dict.fromkeys(HOSTS, new)
