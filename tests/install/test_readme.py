@@ -126,6 +126,48 @@ def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
     assert [each["schedulable"] and each["ready"] for each in status(cluster[name])["nodes"]] == [True, True]
 
 
+def test_a_worker_is_promoted_rebooted_from_itself_as_the_leader_and_demoted(cluster: Hosts) -> None:
+    master, host = cluster["m1"], cluster["w1"]
+    worker = host.main_pid("orchestr8-worker")
+    assert "master w1 votes" in master.type("orchestr8 node promote w1")
+    assert (members(master), host.main_pid("orchestr8-worker")) == (("m1 m2 m3 w1", "w1 w2"), worker)
+    master.type("orchestr8 master transfer-leadership --to w1")
+    host.run(
+        "bash",
+        "-c",
+        "orchestr8 kubeconfig -o /root/own; orchestr8 drain w1 --reboot --kubeconfig /root/own",
+        check=False,
+    )
+    master.wait_for(
+        "the cluster has uncordoned it",
+        lambda: _boots(master) == 2,
+        seconds=300,
+    )
+    master.wait_for("all are there", lambda: members(master) == ("m1 m2 m3 w1", "w1 w2"))
+    worker = host.main_pid("orchestr8-worker")
+    assert host.type("orchestr8 node demote w1 --kubeconfig /root/own") == "master w1 removed"
+    assert (members(master), host.main_pid("orchestr8-worker")) == (("m1 m2 m3", "w1 w2"), worker)
+    state = host.shown("orchestr8-master", "ActiveState", "UnitFileState")
+    assert state == {"ActiveState": "inactive", "UnitFileState": "disabled"}
+    assert host.type("ls /var/lib/orchestr8") == "worker"
+
+
+def _boots(master: Machine) -> int:
+    events = json.loads(master.type("orchestr8 get events -A -o json"))["items"]
+    return sum(each.get("count", 1) for each in events if each["reason"] == "Rebooted")
+
+
+def test_a_removed_worker_stays_out_until_it_joins_anew(cluster: Hosts) -> None:
+    master, host = cluster["m1"], cluster["w1"]
+    assert master.type("orchestr8 node remove w1").endswith("node w1 removed")
+    assert host.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
+    host.type("systemctl restart orchestr8-worker")
+    host.wait_for("it is refused", lambda: "was revoked" in host.journal(["orchestr8-worker"]))
+    assert members(master) == ("m1 m2 m3", "w2")
+    host.type("orchestr8 uninstall --purge --pods --yes")
+    assert "node w1 is ready" in host.type("./" + master.type("orchestr8 token create"))
+
+
 def test_a_worker_leaves_with_its_own_rights_and_can_join_anew(cluster: Hosts) -> None:
     master, worker = cluster["m1"], cluster["w2"]
     worker.write("/srv/data/kept", "by its owner")
