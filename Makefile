@@ -114,9 +114,8 @@ bench-packages:
 kubernetes-server: .tmp/kubernetes-server
 .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
-	@$(PYTHON) -m venv $@.rattler && $@.rattler/bin/pip install -q --disable-pip-version-check py-rattler==0.28.0
-	@rm -rf $@.new && $@.rattler/bin/python -m tests.kubernetes.install $(@F) $@.new
-	@rm -rf $@.rattler && mv $@.new $@
+	@rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
+	@mv $@.new $@
 
 store-bench-packages:
 	@.ci/packages etcd-server iproute2

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from distribution.downloads import own_release
 from tests.install import debian, dist
 from tests.install.machine import Machine, machines
 
@@ -32,6 +33,6 @@ def root_of() -> Callable[[str], Path]:
 @pytest.fixture(scope="module")
 def machine(root_of: Callable[[str], Path]) -> Iterator[Machine]:
     """Fresh for each module."""
-    with machines(root_of(debian.own_release()), {"h1": ADDRESS}) as booted:
+    with machines(root_of(own_release()), {"h1": ADDRESS}) as booted:
         booted["h1"].put(dist.built(), FILE)
         yield booted["h1"]

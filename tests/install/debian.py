@@ -15,6 +15,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
+from distribution.downloads import debian_sources, own_release
 from tests.install import readme
 
 RELEASES = ("bookworm", "trixie")
@@ -61,14 +62,8 @@ def begin() -> dict[str, Future[Path]]:
     return begun
 
 
-def own_release() -> str:
-    """Return the Debian release of the machine that the tests run on."""
-    lines = Path("/etc/os-release").read_text().replace('"', "").splitlines()
-    return dict(line.split("=", 1) for line in lines if "=" in line)["VERSION_CODENAME"]
-
-
 def _made(release: str) -> Path:
-    listed = sources(release)
+    listed = debian_sources(release)
     return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda folder: _make(release, folder, listed))
 
 
@@ -98,11 +93,3 @@ def _make(release: str, folder: Path, listed: list[str]) -> None:
         (folder / "etc/systemd/system" / unit).symlink_to("/dev/null")
     (folder / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")
     (folder / "etc/resolv.conf").write_text("")
-
-
-def sources(release: str) -> list[str]:
-    """Return where this machine gets Debian's packages from, for another release."""
-    form = "deb $(REPO_URI) $(CODENAME) $(COMPONENT)"
-    words = ["apt-get", "indextargets", "--format", form, "Created-By: Packages", "Origin: Debian", "Component: main"]
-    output = subprocess.run(words, check=True, capture_output=True, text=True).stdout
-    return sorted({line.replace(f" {own_release()}", f" {release}") for line in output.splitlines()})

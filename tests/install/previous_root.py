@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from distribution.downloads import debian_sources
 from tests.cluster.faults import previous
 from tests.install import debian
 
@@ -44,7 +45,7 @@ def _make(bare: Path, folder: Path) -> None:
     subprocess.run(["cp", "--archive", str(bare), str(folder)], check=True)
     for path in _REACHING:
         shutil.copyfile(f"/{path}", folder / path)
-    (folder / "etc/apt/sources.list").write_text("\n".join(debian.sources(_RELEASE)))
+    (folder / "etc/apt/sources.list").write_text("\n".join(debian_sources(_RELEASE)))
     shutil.copy(previous.ARCHIVE, folder)
     environment = {
         "PATH": "/usr/sbin:/usr/bin",

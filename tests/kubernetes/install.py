@@ -1,7 +1,4 @@
-"""``python -m tests.kubernetes.install PACKAGE FOLDER``: the newest programs of a conda-forge package, into FOLDER/bin.
-
-Needs py-rattler, the conda project's client as a library; the Makefile brings it.
-"""
+"""``python -m tests.kubernetes.install PACKAGE FOLDER``: a conda-forge package's newest programs, into FOLDER/bin."""
 
 from __future__ import annotations
 
