@@ -50,7 +50,8 @@ class ProxyChecks:
                     if not isinstance(piece, bytes) or len(log) > _TAIL_BYTES:
                         return
                     log += piece
-            if (line := last_watcher_line(bytes(log))) is not None:
+            line, before = last_watcher_line(bytes(log)), self._lines.get(uid)
+            if line is not None and not (before is not None and before.port_is_taken):
                 self._lines[uid] = line
 
 

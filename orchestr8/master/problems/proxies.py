@@ -33,6 +33,11 @@ class WatcherLine(msgspec.Struct, frozen=True):
     msg: str = ""
     error: str = ""
 
+    @property
+    def port_is_taken(self) -> bool:
+        """Tell of a refusal that lasts as long as the proxy: its other port may go on serving what was refused."""
+        return self.level == "error" and "address already in use" in (self.error or self.msg)
+
 
 def last_watcher_line(log: bytes) -> WatcherLine | None:
     for text in reversed(log.splitlines()):
@@ -50,16 +55,15 @@ def refused_configuration(proxy: Pod, line: WatcherLine | None) -> Problem | Non
     node, namespace, name = proxy.spec.node_name or "", proxy.metadata.namespace, proxy.metadata.name
     why = line.error or line.msg
     anew = f"orchestr8 delete pod {name} -n {namespace}"
-    port_is_taken = "address already in use" in why
     return Problem(
         reason="ProxyRefusedConfiguration",
         cause=f"its ingress proxy has refused the new configuration and serves the old one: {why}",
         hurts=f"node {node}",
         remedy=f"ss -ltnp  # stop what has the port, then: {anew}"
-        if port_is_taken
+        if line.port_is_taken
         else f"orchestr8 logs {name} -n {namespace}  # correct or remove the Ingress that it names",
         severity=FAILURE,
-        hosts=(node,) if port_is_taken else (),
+        hosts=(node,) if line.port_is_taken else (),
         since=dt.datetime.fromtimestamp(line.ts, dt.UTC) if 0 < line.ts < 2**32 else None,
         lasting=True,
     )

@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from orchestr8.pki import ca, certificates
-from tests.cluster.api import Refused, until
+from tests.cluster.api import Refused, is_ready, until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
-from tests.cluster.ingress.conftest import SETTINGS, apply
+from tests.cluster.ingress.conftest import PROXIES, SETTINGS, apply
 from tests.cluster.manifests import deployment, service
 
 AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
@@ -117,8 +117,14 @@ def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Clus
         finally:
             other.kill()
     assert problem["hurts"] == "node w1" and "443: bind: address already in use" in problem["cause"]
-    kubectl("create", "ingress", "more", "--rule=two.lab/*=a:http")
-    until("the next configuration is taken", refusals, holds=lambda found: not found, seconds=60)
+    ingress_on.cli(*problem["remedy"].rpartition("orchestr8 ")[2].split())
+    until(
+        "a new proxy is ready",
+        lambda: ingress_on.api.items(PROXIES),
+        holds=lambda pods: len(pods) == len(ingress_on.workers) and all(map(is_ready, pods)),
+        seconds=60,
+    )
+    until("status no longer tells", refusals, holds=lambda found: not found, seconds=60)
 
 
 def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubectl: Program) -> None:
