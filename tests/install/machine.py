@@ -23,6 +23,7 @@ from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, 
 
 _MOUNTED = "/run/system"  # where its host has the system's disk
 _POLL_SECONDS = 0.2
+_LONGEST_PAUSE_SECONDS = 2.0
 _REBOOTED = 129  # the kernel ends the init of a container that asks for a reboot with SIGHUP, reboot(2)
 _ENVIRONMENT = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8")
 _RIGHTS = (
@@ -195,10 +196,14 @@ class Machine:
         return dict(line.split("=", 1) for line in lines)
 
     def wait_for(self, what: str, holds: Callable[[], object], seconds: float = 120) -> None:
+        """Look until it holds, and pause twice as long as a look takes: most start the program, on a busy machine."""
         deadline = time.monotonic() + seconds
-        while not holds():
+        while True:
+            began = time.monotonic()
+            if holds():
+                return
             assert time.monotonic() < deadline, f"not within {seconds} s: {what}\n{self.journal()}{self._jobs()}"
-            time.sleep(_POLL_SECONDS)
+            time.sleep(min(max(_POLL_SECONDS, 2 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS))
 
     def wait_until_booted(self) -> None:
         """``degraded`` will do: what cannot start in a container is none of ours."""
