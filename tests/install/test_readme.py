@@ -162,7 +162,7 @@ def test_a_removed_worker_stays_out_until_it_joins_anew(cluster: Hosts) -> None:
     assert master.type("orchestr8 node remove w1").endswith("node w1 removed")
     assert host.shown("orchestr8-worker", "UnitFileState") == {"UnitFileState": "disabled"}
     host.type("systemctl restart orchestr8-worker")
-    host.wait_for("it is refused", lambda: "was revoked" in host.journal(["orchestr8-worker"]))
+    host.wait_for("it is refused", lambda: "may not use node.register" in host.journal(["orchestr8-worker"]))
     assert members(master) == ("m1 m2 m3", "w2")
     host.type("orchestr8 uninstall --purge --pods --yes")
     assert "node w1 is ready" in host.type("./" + master.type("orchestr8 token create"))

@@ -20,6 +20,7 @@ import trio
 from orchestr8.client import access
 from orchestr8.pki import files, kubeconfig
 from orchestr8.pki.certificates import ADMINS, CertificateSubject
+from tests.cluster.api import QUICK_CURVE
 
 ORCHESTR8 = str(Path(sys.executable).with_name("orchestr8"))
 HOST = f"127.{64 + os.getpid() // 65536 % 64}.{os.getpid() // 256 % 256}.{os.getpid() % 256 or 1}"
@@ -73,6 +74,7 @@ class Client:
             )
         )
         self._tls = access.ssl_context(access.load([file]))
+        self._tls.set_ecdh_curve(QUICK_CURVE)
         self._stream: trio.SSLStream[trio.SocketStream] | None = None
 
     def again(self) -> Client:
@@ -149,10 +151,13 @@ async def test_who_floods_a_master_is_told_to_wait_and_others_are_served_meanwhi
                 refused.set()
 
     assert (await alice.ask("POST", CONFIG_MAPS, '{"metadata": {"name": "a"}}'))[0] == 201
+    flooders = [mallory.again() for _ in range(CONNECTIONS)]
+    for client in flooders:  # one by one: on a busy machine a master closes handshakes that all share its time
+        await _ready(client)
     with trio.fail_after(START_SECONDS):
         async with trio.open_nursery() as nursery:
-            for number in range(CONNECTIONS):
-                nursery.start_soon(flood, number, mallory.again())
+            for number, client in enumerate(flooders):
+                nursery.start_soon(flood, number, client)
             await refused.wait()
             before = status_counts[201]
             served = 0
