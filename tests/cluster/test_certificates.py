@@ -209,7 +209,9 @@ def test_a_node_that_is_revoked_and_shut_out_comes_back_by_joining(own: Cluster)
     assert "the old CA was dropped" in said and "join --force`:\n  w2\n" in said
     own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
-    until("it knows no master", log.read_text, holds=lambda text: "is not a master of this cluster" in text)
+    own.kill("w2", "worker")  # its log repeats a message only ten times a minute
+    own.start_worker("w2")
+    until("it knows no master", log.read_text, holds=lambda text: "is not a master of this cluster" in text, seconds=90)
     own.kill("w2", "worker")
     own.cli("delete", "node", "w2")
     own.join("w2", own.cli("token", "create").strip() + " --force")
