@@ -101,10 +101,9 @@ def _unserved(view: View) -> list[Problem]:
     ingress = settings.cluster_settings(view).spec.ingress
     if not ingress.enabled:
         return []
-    size_bytes, remedy = (
-        len(controller.config_text(view, ingress)),
-        "orchestr8 get ingresses -A  # use fewer certificates",
-    )
+    routes = routing.ingress_routes(view)
+    size_bytes = len(controller.config_text(view, routes, ingress))
+    remedy = "orchestr8 get ingresses -A  # use fewer certificates"
     too_large = Problem(
         reason="TooMuch", cause=controller.too_large_text(size_bytes), hurts=CLUSTER, remedy=remedy, severity=FAILURE
     )
@@ -115,7 +114,7 @@ def _unserved(view: View) -> list[Problem]:
             hurts=f"ingress {name}",
             remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
         )
-        for name, texts in sorted(routing.ingress_routes(view).problems.items())
+        for name, texts in sorted(routes.problems.items())
     ]
     return [too_large, *problems] if size_bytes > controller.CONFIG_BYTES_MAX else problems
 

@@ -43,9 +43,8 @@ def config(wanted: IngressRoutes, settings: IngressSettings, challenges: Mapping
         tls = {"tls": {"certificates": {"load_pem": pairs}}}
     return {
         "admin": {"listen": ADMIN, "config": {"persist": False}},
-        "logging": {
-            "logs": {"default": {"level": "INFO"}}
-        },  # each reload, by which status knows that a refusal is over
+        # At INFO each reload is logged, by which status knows that a refusal is over.
+        "logging": {"logs": {"default": {"level": "INFO"}}},
         "apps": {"http": {"grace_period": _GRACE_SECONDS, "servers": servers}, **tls},
     }
 

@@ -60,7 +60,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if not settings.enabled:
         return Plan((*writes, *_cleared(view)))
     wanted = routing.ingress_routes(view)
-    text = config_text(view, settings)
+    text = config_text(view, wanted, settings)
     events: list[PlannedEvent] = []
     if len(text) <= CONFIG_BYTES_MAX:
         written = _config(view, text)
@@ -76,11 +76,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return Plan((*_class(view), *writes), tuple(events))
 
 
-def config_text(view: View, settings: IngressSettings) -> bytes:
+def config_text(view: View, wanted: routing.IngressRoutes, settings: IngressSettings) -> bytes:
     """Return the configuration that the proxies are to have."""
     challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
     answers = challenges.data if challenges is not None else {}
-    return msgspec.json.encode(caddy.config(routing.ingress_routes(view), settings, answers), order="sorted")
+    return msgspec.json.encode(caddy.config(wanted, settings, answers), order="sorted")
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
