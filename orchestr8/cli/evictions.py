@@ -17,6 +17,7 @@ from orchestr8.api.status import document_has_finished
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.http import MERGE
 from orchestr8.client.resources import Resource
 from orchestr8.errors import BadRequest, Forbidden, NotFound, TooManyRequests
 
@@ -225,6 +226,17 @@ def _until_when(pod: Pod) -> str:
 
 def _name(pod: Pod) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def empty_for_good(cluster: Cluster, node: str, timeout_seconds: float, *, force: bool, by_node: bool = False) -> None:
+    """Cordon and drain a node that leaves the cluster. Raises Failure, before any change, for what would be lost."""
+    rules = DrainRules(
+        force, ignore_daemonsets=True, delete_emptydir_data=force, data_option="--force", by_node=by_node
+    )
+    pods = pods_to_remove(cluster, node, None, rules)
+    cluster.api.request("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}}, content_type=MERGE)
+    print_forecast(cluster, [node], pods)
+    PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules).run(pods)
 
 
 def print_dry_run(pods: Iterable[Pod]) -> None:

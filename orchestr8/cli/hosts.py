@@ -36,6 +36,13 @@ def list_masters(cluster: Cluster) -> list[Document]:
     return masters
 
 
+def remove_master(cluster: Cluster, name: str, *, force: bool = False) -> Document:
+    """Take a master out of the membership, and return the list of masters afterwards with its warnings."""
+    path = f"{MASTERS_PATH}/{quote(name, safe='')}/remove"
+    answer: Document = cluster.api.request("POST", path, {"force": force}).json()
+    return answer
+
+
 def master_on(node: Document, masters: Sequence[Document]) -> Document | None:
     """Return the master that shares a host with the node: it has its name or one of its addresses."""
     addresses = {each["address"] for each in node.get("status", {}).get("addresses") or ()}

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from urllib.parse import quote
 
 import click
 import trio
@@ -17,10 +16,9 @@ from orchestr8 import config
 from orchestr8.api.status import document_is_ready
 from orchestr8.cli import hosts, output
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.evictions import DrainRules, PodRemoval, pods_to_remove, print_forecast
+from orchestr8.cli.evictions import empty_for_good
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, units
-from orchestr8.cli.http import MERGE
 from orchestr8.cli.local_master import local_master_settings
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
@@ -115,18 +113,13 @@ def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, se
 def _drain(cluster: Cluster, settings: WorkerSettings, force: bool, seconds: float) -> None:
     """Evict the node's pods, unless no worker is there to end them."""
     name = settings.worker.name
-    path = f"/api/v1/nodes/{name}"
     try:
-        node = cluster.api.get(path)
+        node = cluster.api.get(f"/api/v1/nodes/{name}")
     except NotFound:
         return
     if not (document_is_ready(node) and lifecycle.running_pid(Path(settings.worker.run_dir))):
         return
-    rules = DrainRules(force, True, force, data_option="--force", by_node=True)
-    pods = pods_to_remove(cluster, name, None, rules)
-    cluster.api.request("PATCH", path, {"spec": {"unschedulable": True}}, content_type=MERGE)
-    print_forecast(cluster, [name], pods)
-    PodRemoval(cluster, timeout_seconds=seconds, rules=rules).run(pods)
+    empty_for_good(cluster, name, seconds, force=force, by_node=True)
 
 
 def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
@@ -149,8 +142,7 @@ def remove_worker_from_kernel(settings: WorkerSettings) -> None:
 def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: bool) -> None:
     name, folder = settings.master.name, Path(settings.master.data_dir)
     if is_member:
-        answer = cluster.api.request("POST", f"{hosts.MASTERS_PATH}/{quote(name, safe='')}/remove", {}).json()
-        output.print_warnings(answer.get("warnings") or ())
+        output.print_warnings(hosts.remove_master(cluster, name).get("warnings") or ())
     click.echo(f"master {name} has left the cluster")
     units.disable("master")
     with exclusive_state(folder):

@@ -14,7 +14,7 @@ import click
 
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
-from orchestr8.cli.hosts import MASTERS_PATH
+from orchestr8.cli.hosts import MASTERS_PATH, remove_master
 from orchestr8.cli.output import format_duration
 from orchestr8.cli.verbs.completion import complete_masters
 from orchestr8.names import with_port
@@ -89,7 +89,7 @@ Examples:
 @with_cluster
 def remove(cluster: Cluster, name: str, force: bool) -> None:
     """Remove a master. A leader hands over first."""
-    answer = _post(cluster, f"{_quoted_name(name)}/remove", {"force": force})
+    answer = remove_master(cluster, name, force=force)
     click.echo(f"master {name} removed")
     click.echo("on its host, for good: orchestr8 uninstall --purge    (it holds the cluster's keys)", err=True)
     _print_answer(answer)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from typing import Any
-from urllib.parse import quote
 
 import click
 
@@ -18,7 +17,7 @@ from orchestr8.api.status import document_is_ready
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import hosts, output
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
-from orchestr8.cli.evictions import DrainRules, PodRemoval, pods_to_remove, print_forecast
+from orchestr8.cli.evictions import empty_for_good
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
@@ -142,11 +141,7 @@ def _empty(cluster: Cluster, document: hosts.Document, force: bool, timeout_seco
         if not (force or is_fenced):
             raise Conflict(f"node {item.name} is not Ready and may still run its pods: switch it off, then add --force")
         return
-    rules = DrainRules(force=force, ignore_daemonsets=True, delete_emptydir_data=force, data_option="--force")
-    pods = pods_to_remove(cluster, item.name, None, rules)
-    cluster.api.request("PATCH", cluster.path(item), {"spec": {"unschedulable": True}}, content_type=MERGE)
-    print_forecast(cluster, [item.name], pods)
-    PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules).run(pods)
+    empty_for_good(cluster, item.name, timeout_seconds, force=force)
 
 
 def _claims_on(cluster: Cluster, document: hosts.Document) -> Iterator[str]:
@@ -167,7 +162,7 @@ def _claims_on(cluster: Cluster, document: hosts.Document) -> Iterator[str]:
 def _remove_master(cluster: Cluster, master: hosts.Document, ready_node: hosts.Document | None) -> None:
     """Take a master out of the membership, and have the worker on its host stop it."""
     name = master["name"]
-    answer = cluster.api.request("POST", f"{hosts.MASTERS_PATH}/{quote(name, safe='')}/remove", {}).json()
+    answer = hosts.remove_master(cluster, name)
     click.echo(f"master {name} removed")
     output.print_warnings(answer.get("warnings") or ())
     cluster.use_masters(answer["masters"])
@@ -190,6 +185,10 @@ def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: 
     item = ResourceRef(cluster.find("nodes"), document["metadata"]["name"])
     by_hand = "on its host: orchestr8 worker stop --shutdown"
     runs_on = ""
+
+    def awaited() -> str:
+        return "its worker stops" if document_is_ready(cluster.get(item)) else ""
+
     if document_is_ready(document):
         try:
             with contextlib.suppress(OutcomeUnknown):  # it may have stopped before it answered
@@ -197,9 +196,7 @@ def _remove_worker(cluster: Cluster, document: hosts.Document, timeout_seconds: 
         except Conflict as error:
             runs_on = f"the worker of {item.name} runs on ({error.message})"
         else:
-            hosts.wait_while(
-                lambda: "its worker stops" * document_is_ready(cluster.get(item)), timeout_seconds, by_hand
-            )
+            hosts.wait_while(awaited, timeout_seconds, by_hand)
     try:
         revoke_name(cluster, f"system:node:{item.name}")
     except Conflict as error:
