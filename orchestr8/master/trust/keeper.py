@@ -19,6 +19,7 @@ import trio
 from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master import watching
 from orchestr8.master.trust import record, rotation
 from orchestr8.master.trust.record import Record
 from orchestr8.master.trust.rotation import MASTER, NODE, Participant
@@ -111,7 +112,7 @@ class TrustKeeper:
                 get_logger().debug("certificates not settled", why=error.message)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._cancel_when_due, nursery.cancel_scope, is_settled)
-                await record.wait_changed(self.store, since)
+                await watching.wait_changed(self.store, record.KEY, since)
                 nursery.cancel_scope.cancel()
 
     async def _cancel_when_due(self, scope: trio.CancelScope, is_settled: bool) -> None:

@@ -15,6 +15,7 @@ import trio
 
 from orchestr8.errors import Forbidden, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master import watching
 from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.trust import record, rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
@@ -39,7 +40,7 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
             except (Orchestr8Error, OSError) as error:
                 get_logger().warning("the rotation of the CA is held up", why=str(error))
         with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
-            await record.wait_changed(keeper.store, since)
+            await watching.wait_changed(keeper.store, record.KEY, since)
 
 
 async def ask_nodes(

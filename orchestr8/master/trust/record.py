@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
-from typing import Any, Protocol
+from contextlib import suppress
+from typing import Protocol
 
 import msgspec
 
 from orchestr8.api.config import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.clock import Clock, to_seconds
-from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound
+from orchestr8.errors import AlreadyExists, Conflict, NotFound
 from orchestr8.master.batches import put, unchanged
 from orchestr8.master.trust.rotation import Rotation
 from orchestr8.names import NameGenerator
@@ -41,12 +41,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 class RecordStore(Protocol):
     """Describe what is needed of raft.store.ReplicatedStore."""
 
-    @property
-    def revision(self) -> int: ...
     def view(self) -> View: ...
     async def propose(self, txn: Txn) -> Result: ...
     async def read_barrier(self) -> int: ...
-    def watch(self, since_revision: int, topic: Key | None = None) -> AbstractAsyncContextManager[Any]: ...
 
 
 def read(view: View) -> Record:
@@ -71,15 +68,6 @@ async def update(store: RecordStore, change: Callable[[Record], Record], clock: 
             await store.propose(_transaction(view, after, names.uid(), clock.now()))
             return after
     raise Conflict("others change the cluster's certificates at the same time: try again")
-
-
-async def wait_changed(store: RecordStore, since_revision: int) -> None:
-    """Wait until the record may have changed after ``since_revision``."""
-    with suppress(Expired):
-        async with store.watch(since_revision, KEY) as changes:
-            async for batch in changes:
-                if any(change.key == KEY for change in batch):
-                    return
 
 
 def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:

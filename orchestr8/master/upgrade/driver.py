@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Hashable
 
 import trio
 from msgspec.structs import replace
 
-from orchestr8.errors import DeadlineExceeded, Expired, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master import watching
 from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Copy, NextSteps, Observation, after_restore, decide
 from orchestr8.master.upgrade.hosts import ClusterHosts
@@ -77,7 +77,7 @@ class _Driver:
                 if upgrade is None or not (upgrade.is_busy or (upgrade.state == DONE and upgrade.having(AWAY))):
                     newest = revision
                     self._stopwatches, self._refusals = Stopwatches(), {}
-                    await self._wait_for_change(looked_at)
+                    await watching.wait_changed(self._store, record.KEY, looked_at)
                     continue
                 try:
                     if revision < newest and upgrade.is_busy:  # only a restore takes a revision back
@@ -88,7 +88,7 @@ class _Driver:
                 except Orchestr8Error as error:
                     get_logger().info("a step of the upgrade is repeated", why=error.message)
                 with trio.move_on_after(_LOOK_SECONDS if upgrade.is_busy else _RETURN_SECONDS):
-                    await self._wait_for_change(looked_at)
+                    await watching.wait_changed(self._store, record.KEY, looked_at)
 
     async def _step(self, upgrade: Upgrade, revision: int, nursery: trio.Nursery) -> None:
         being_told = set(self._being_told)  # what these report may be from before they were told
@@ -132,10 +132,3 @@ class _Driver:
     async def _store_record(self, upgrade: Upgrade, revision: int) -> None:
         await self._leadership.propose(record.write(self._store.view(), upgrade, revision, self._names.uid()))
         get_logger().info("upgrade", progress=record.summary(upgrade))
-
-    async def _wait_for_change(self, since_revision: int) -> None:
-        with contextlib.suppress(Expired):
-            async with self._store.watch(since_revision, record.KEY) as changes:
-                async for batch in changes:
-                    if any(change.key == record.KEY for change in batch):
-                        return
