@@ -24,10 +24,11 @@ from orchestr8.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_
 
 CONFIG_DIR = Path("/etc/orchestr8")
 STATE_DIR = Path("/var/lib/orchestr8")
+SYSTEMD_DIR = Path("/run/systemd/system")  # is there while systemd runs: sd_booted(3)
 UP_FILE = "up.toml"  # in a master's state directory while `orchestr8 up` runs it: what it runs with
 
 _FIRST_KEPT = 3  # SD_LISTEN_FDS_START
-_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+HOST_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
 
 class LogSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -303,7 +304,7 @@ def _is_address(text: str) -> bool:
 
 
 def _check_name(key: str, name: str) -> None:
-    if not _NAME.fullmatch(name):
+    if not HOST_NAME.fullmatch(name):
         raise ConfigError(f"{key} is {name!r}: use lower-case letters, digits and '-', as in a host name (at most 63)")
 
 

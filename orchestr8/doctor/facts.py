@@ -15,11 +15,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from orchestr8.config import MasterSection, WorkerSection
+from orchestr8.config import SYSTEMD_DIR, MasterSection, WorkerSection
 from orchestr8.doctor.model import TOOLS, CgroupFacts, CheckedHost, DiskFacts, MasterFacts, PodmanApi, WorkerFacts
 
 CGROUPS = Path("/sys/fs/cgroup")
-_SYSTEMD = Path("/run/systemd/system")
 _SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as the worker's unit has it
 _IMAGES = "/var/lib/containers"
 _NET = Path("/proc/sys/net")
@@ -133,7 +132,7 @@ def _nft_error() -> str:
 
 
 def _synchronised() -> bool | None:
-    if not _SYSTEMD.is_dir():
+    if not SYSTEMD_DIR.is_dir():
         return None
     said = _output("timedatectl", "show", "--property=NTPSynchronized", "--value", seconds=_CLOCK_SECONDS)
     return {"yes": True, "no": False}.get(said)

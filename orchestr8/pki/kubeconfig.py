@@ -62,7 +62,13 @@ def document(
         raise BadRequest("a kubeconfig needs the address of at least one master")
     key = ca.new_key()
     certificate_pem = certificates.issue(authority, key.public_key(), subject, now)
-    context = {"cluster": cluster, "user": f"{subject.name}@{cluster}"}
+    identity = files.TlsIdentity(trusted_pem or authority.certificate_pem, certificate_pem, ca.key_to_pem(key))
+    return of_identity(identity, subject.name, servers, cluster)
+
+
+def of_identity(identity: files.TlsIdentity, user: str, servers: Sequence[str], cluster: str = NAME) -> dict[str, Any]:
+    """Return such a kubeconfig for a certificate that exists."""
+    context = {"cluster": cluster, "user": f"{user}@{cluster}"}
     return {
         "apiVersion": "v1",
         "kind": "Config",
@@ -71,7 +77,7 @@ def document(
                 "name": cluster,
                 "cluster": {
                     "server": servers[0],
-                    "certificate-authority-data": _base64(trusted_pem or authority.certificate_pem),
+                    "certificate-authority-data": _base64(identity.ca_pem),
                     "extensions": [{"name": EXTENSION, "extension": {"servers": list(servers)}}],
                 },
             }
@@ -80,8 +86,8 @@ def document(
             {
                 "name": context["user"],
                 "user": {
-                    "client-certificate-data": _base64(certificate_pem),
-                    "client-key-data": _base64(ca.key_to_pem(key)),
+                    "client-certificate-data": _base64(identity.certificate_pem),
+                    "client-key-data": _base64(identity.key_pem),
                 },
             }
         ],

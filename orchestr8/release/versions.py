@@ -80,7 +80,7 @@ class Versions:
                 new.rename(target)
             finally:
                 shutil.rmtree(new, ignore_errors=True)
-            _sync(self.folder)
+            sync(self.folder)
         return target
 
     def switch(self, version: str) -> None:
@@ -129,7 +129,7 @@ class Versions:
         try:
             make_open_folder(new)
             release.unpack(new)
-            _sync(new, whole_file_system=True)
+            sync(new, whole_file_system=True)
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
                 raise full from error
@@ -167,16 +167,16 @@ def _link(link: Path, target: str) -> None:
     new.unlink(missing_ok=True)
     new.symlink_to(target)
     new.replace(link)
-    _sync(link.parent)
+    sync(link.parent)
 
 
-def _sync(folder: Path, *, whole_file_system: bool = False) -> None:
-    """Write a folder's names to disk, or everything: one syncfs is quicker than thousands of fsyncs."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def sync(path: Path, *, whole_file_system: bool = False) -> None:
+    """Write a file or a folder's names to disk, or everything: one syncfs is quicker than thousands of fsyncs."""
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         if not whole_file_system:
             os.fsync(descriptor)
         elif ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(folder))
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
     finally:
         os.close(descriptor)

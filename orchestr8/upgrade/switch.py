@@ -25,7 +25,7 @@ import msgspec
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.release import file
 from orchestr8.release.manifest import BadRelease, version_order
-from orchestr8.release.versions import make_open_folder
+from orchestr8.release.versions import make_open_folder, sync
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
 from orchestr8.upgrade.path import path_obstacle
 from orchestr8.upgrade.places import Places
@@ -120,7 +120,7 @@ class Switcher:
         self._places.known_good.symlink_to(self._versions.folder / old)
         restarted: list[str] = []
         try:
-            _sync(self._places.known_good.parent)
+            sync(self._places.known_good.parent)
             deadline = self._seconds_now() + seconds
             self._versions.switch(request.version)
             self._services.place_units()
@@ -162,7 +162,7 @@ class Switcher:
 
     def _end_trial(self) -> None:
         self._places.known_good.unlink()
-        _sync(self._places.known_good.parent)
+        sync(self._places.known_good.parent)
 
     def _take(self, role: str) -> RootRequest | None:
         """Remove and return the role's request. Anything else of its name goes too, or this would run for ever."""
@@ -217,13 +217,5 @@ def _write(path: Path, value: msgspec.Struct) -> None:
     new = path.with_suffix(".new")
     new.write_bytes(msgspec.json.encode(value))
     new.chmod(0o644)
-    _sync(new)
+    sync(new)
     new.replace(path)
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

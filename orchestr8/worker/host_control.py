@@ -47,7 +47,7 @@ class _StopWorker(_Action, frozen=True, tag="stop-worker"):
 
 async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
     """Run a command that asks systemd for something. Raises Conflict with its last words."""
-    if not await trio.Path(lifecycle.SYSTEMD).is_dir():
+    if not await trio.Path(config.SYSTEMD_DIR).is_dir():
         raise Conflict("systemd does not run on this host")
     with trio.move_on_after(_COMMAND_SECONDS):
         options: dict[str, Any] = {"capture_stdout": True, "stderr": subprocess.STDOUT, "check": False}

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.config import SYSTEMD_DIR
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
 _PID, _MARK = "pid", "shutdown"
-SYSTEMD = Path("/run/systemd/system")
 _ASK_SECONDS = 5.0
 
 
@@ -57,7 +57,7 @@ def mark_shutdown(run_dir: Path) -> None:
     (run_dir / _MARK).touch(mode=0o600)
 
 
-async def host_shuts_down(run_dir: Path, systemd: Path = SYSTEMD) -> bool:
+async def host_shuts_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> bool:
     """Return whether it is the host that stops, not only this worker."""
     if await trio.Path(run_dir / _MARK).exists():
         return True

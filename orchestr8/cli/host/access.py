@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import tempfile
 from collections.abc import Iterator
@@ -35,19 +34,7 @@ def as_node(settings: WorkerSettings) -> Iterator[Cluster]:
     if identity is None or not hosts:
         raise ConfigError("this host has not joined a cluster as a worker")
     servers = [kubeconfig.server_url(host, MasterSection().api_port) for host in hosts]
-    user = {"client-certificate-data": _base64(identity.certificate_pem), "client-key-data": _base64(identity.key_pem)}
-    at = {
-        "server": servers[0],
-        "certificate-authority-data": _base64(identity.ca_pem),
-        "extensions": [{"name": kubeconfig.EXTENSION, "extension": {"servers": servers}}],
-    }
-    document = {
-        "clusters": [{"name": "own", "cluster": at}],
-        "users": [{"name": "own", "user": user}],
-        "contexts": [{"name": "own", "context": {"cluster": "own", "user": "own"}}],
-        "current-context": "own",
-    }
-    with _opened(document) as cluster:
+    with _opened(kubeconfig.of_identity(identity, settings.worker.name, servers)) as cluster:
         yield cluster
 
 
@@ -61,7 +48,3 @@ def _opened(document: dict[str, Any]) -> Iterator[Cluster]:
         yield cluster
     finally:
         cluster.api.close()
-
-
-def _base64(data: bytes) -> str:
-    return base64.b64encode(data).decode()

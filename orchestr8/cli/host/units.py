@@ -16,6 +16,7 @@ from pathlib import Path
 import click
 
 from orchestr8.cli.failures import Failure, failure_of_file
+from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 
 ROLES = ("master", "worker")
@@ -32,7 +33,7 @@ def has_systemd() -> bool:
 
 
 def systemd_runs() -> bool:
-    return Path("/run/systemd/system").is_dir()  # sd_booted(3)
+    return SYSTEMD_DIR.is_dir()
 
 
 def unit_of(role: str) -> str:

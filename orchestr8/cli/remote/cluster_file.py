@@ -12,10 +12,10 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.config import HOST_NAME
 from orchestr8.errors import ConfigError
 from orchestr8.settings_sources import read_file
 
-NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 # Nothing that ssh or a shell in its ProxyCommand would take for an option or for code.
 _USER = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"
 _LOGIN = re.compile(
@@ -125,7 +125,7 @@ def _details(sections: Mapping[str, HostSection], logins: Sequence[Login], user:
         meant = [login for login in logins if login == parse_login(text, user) or login.host == text]
         if len(meant) != 1:
             raise ConfigError(f"[hosts.{text}] is not one of the masters and workers: write it as it stands there")
-        if section.name and not NAME.fullmatch(section.name.lower()):
+        if section.name and not HOST_NAME.fullmatch(section.name.lower()):
             raise ConfigError(f"hosts.{text}.name is {section.name!r}: use letters, digits and '-'")
         try:
             ipaddress.ip_address(section.address or "::")

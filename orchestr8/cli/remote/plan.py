@@ -11,8 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from orchestr8.cli.remote.cluster_file import NAME, WantedHost, parse_login
+from orchestr8.cli.remote.cluster_file import WantedHost, parse_login
 from orchestr8.cli.remote.observed import ClusterState, SeenHost
+from orchestr8.config import HOST_NAME
 from orchestr8.errors import Conflict
 from orchestr8.release.manifest import ReleaseManifest, version_order
 
@@ -224,7 +225,7 @@ def _unfit(hosts: Sequence[SeenHost]) -> Iterator[str]:
         for role in (*host.wanted.roles, *host.roles):
             name = host.name_as(role)
             section = f'[hosts."{host.wanted.login}"] of cluster.toml'
-            if not NAME.fullmatch(name):
+            if not HOST_NAME.fullmatch(name):
                 yield f"{name!r} cannot be the name of {host}: give it another in {section}"
             elif (other := named.setdefault((role, name), host)) is not host:
                 yield f"{other} and {host} are both called {name}: give one another name in {section}"
