@@ -25,6 +25,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, SocketResponse
+from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.master.apiserver.routes import PROXY, ResourceTarget
 from orchestr8.raft.health.disk_reserve import reserve_bytes
 
@@ -32,7 +33,6 @@ _READING = ("GET", "HEAD")
 _CONNECTING = ("attach", "exec", "portforward")  # they may start as a GET, but can change something
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete", "GET": "get", "HEAD": "get"}
 _MAX_NAME_CHARS = 256  # a name may be as long as a header
-_OWN_API = "/orchestr8/v1/"
 _IMPERSONATED = "impersonate-user"
 
 
@@ -132,9 +132,9 @@ def _action(request: Request, target: ResourceTarget | None) -> _Action:
 
 def _own_api_action(request: Request) -> _Action | None:
     """Return the action of a request below /orchestr8/v1 that names an object; None for lists: they have no secrets."""
-    if not request.path.startswith(_OWN_API):
+    if not request.path.startswith(OWN_API):
         return None
-    match request.path.removeprefix(_OWN_API).split("/"):
+    match request.path.removeprefix(OWN_API).split("/"):
         case ["volumes", namespace, claim, verb]:
             return _Action(verb, "volumes", namespace, claim)
         case ["backups", name]:

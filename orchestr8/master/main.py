@@ -31,7 +31,7 @@ from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.aggregation.availability import check_availability
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
@@ -215,6 +215,8 @@ async def serve_master(
             offered.include(doctor.service())
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
+        routes: dict[str, OwnRoute] = {}
+        deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
                 hosts = ClusterHosts(store, nodes.workers, context.inbox)

@@ -16,7 +16,8 @@ import trio
 
 from orchestr8.clock import Clock
 from orchestr8.limits import EVICTION_SECONDS
-from orchestr8.master.apiserver.messages import Identity, Request, Response, StreamResponse
+from orchestr8.master.apiserver.messages import AnyResponse, Identity, Request, Response, StreamResponse
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit_log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
@@ -131,6 +132,7 @@ class ApiDeps:
     - ``store_metrics_fn`` returns Prometheus text about the store; ``usage_fn`` returns what each node uses.
     - ``quota_locks`` has a lock for each namespace whose quotas or budgets a write is charging.
     - ``audit`` is None when no requests are recorded.
+    - ``routes`` answer below /orchestr8/v1/NAME, and authorize by themselves (own_routes.py).
     """
 
     store: ApiStore
@@ -156,3 +158,7 @@ class ApiDeps:
     certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None
+    routes: Mapping[str, OwnRoute] = field(default_factory=dict)
+
+
+OwnRoute = Callable[[ApiDeps, Call], Awaitable[AnyResponse]]

@@ -7,7 +7,7 @@ clients send requests again: one that triggers a bug must not be able to stop on
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
 
@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
+from orchestr8.master.apiserver.fairness.queues import RequestFlow
 from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamReauthorizer
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
@@ -38,6 +39,7 @@ from orchestr8.master.apiserver.messages import (
     Request,
     Response,
 )
+from orchestr8.master.apiserver.own_routes import OWN_API, Call
 from orchestr8.master.apiserver.paths import PathHandler
 from orchestr8.master.apiserver.routes import (
     NO_SUCH_RESOURCE,
@@ -85,12 +87,14 @@ class ApiHandler:
         self._reauthorizer = StreamReauthorizer()
         self._paths = PathHandler(deps, self._catalog, self._tokens, self._watches)
 
-    async def handle(self, request: Request) -> AnyResponse:
+    async def handle(self, request: Request, *, inner: bool = False) -> AnyResponse:
         """Return the response to a request; never raise because of what the request says.
 
-        A stream in the response may raise Orchestr8Error and ClientGone while it runs.
+        A stream in the response may raise Orchestr8Error and ClientGone while it runs. An ``inner`` request is sent
+        on behalf of another one, and runs in that one's turns.
         """
         target: ResourceTarget | None = None
+        run = _at_once if inner else self._executor.run
         try:
             with RequestDeadline():
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
@@ -100,14 +104,14 @@ class ApiHandler:
                 target = None if is_aggregated else await self._target(request.path)
                 flow = classify(request, target, self._deps.store.view())
                 if is_aggregated:
-                    response = await self._executor.run(flow, self._aggregated(request))
+                    response = await run(flow, self._aggregated(request))
                 elif target is None:
-                    response = await self._executor.run(flow, self._paths.answer(request, identity))
+                    response = await run(flow, self._path(request))
                 else:
                     # When another master stops, all its watches come here at once: none of them may be refused.
                     refusable = not is_stream(request, target)
                     work = self._resource(request, target, identity)
-                    response = await self._executor.run(flow, work, refusable=refusable)
+                    response = await run(flow, work, refusable=refusable)
                 if target is not None and isinstance(target.kind, CustomKind) and target.kind.deprecation:
                     response = with_headers(response, warning_headers((target.kind.deprecation,)))
                 if accepts_stale(request):
@@ -135,6 +139,14 @@ class ApiHandler:
     def check_before_body(self, request: Request) -> None:
         """Raise Unauthenticated when the body of ``request``, which has not been read yet, is not worth reading."""
         authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
+
+    async def _path(self, request: Request) -> AnyResponse:
+        name, *rest = request.path.removeprefix(OWN_API).rstrip("/").split("/")
+        route = self._deps.routes.get(name)
+        if route is None:
+            return await self._paths.answer(request, request.identity)
+        stream, inner = partial(self._as_stream, request), partial(self.handle, inner=True)
+        return await route(self._deps, Call(request, rest, stream, self._deps.store.view, inner))
 
     # -- resources ------------------------------------------------------------------------------------
 
@@ -176,26 +188,28 @@ class ApiHandler:
         self._stream_limiter.check(identity)
         if target.subresource in (*_CONNECTING, PROXY):
             await self._objects.admission(target, identity, dry_run=False).connect(request)
-        return self._as_stream(request, _attributes(target, verb, request), await self._verb(request, target, verb))
+        return self._as_stream(request, await self._verb(request, target, verb), _attributes(target, verb, request))
 
     async def _aggregated(self, request: Request) -> AnyResponse:
-        return self._as_stream(request, aggregated.attributes(request), await self._aggregator.answer(request))
+        return self._as_stream(request, await self._aggregator.answer(request), aggregated.attributes(request))
 
-    def _as_stream(self, request: Request, needed: Attributes, response: AnyResponse) -> AnyResponse:
+    def _as_stream(self, request: Request, response: AnyResponse, needed: Attributes | None) -> AnyResponse:
         """Count the response's stream while it is open, and end it when its client has lost the right to it."""
         return self._reauthorizer.end_when_refused(
             self._stream_limiter.count_while_open(request.identity, response),
             partial(self._check_again, request, needed, self._deps.clock.now()),
         )
 
-    def _check_again(self, request: Request, needed: Attributes, since: dt.datetime) -> None:
+    def _check_again(self, request: Request, needed: Attributes | None, since: dt.datetime) -> None:
         """Raise unless the client that opened a stream at ``since`` would be allowed to open it now.
 
         It does not matter that its token has expired in the meantime.
         """
         deps, view = self._deps, self._deps.store.view()
         identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master, deps.trust)
-        authorization.check(impersonate(identity, request.headers, view), needed, view)
+        identity = impersonate(identity, request.headers, view)
+        if needed is not None:
+            authorization.check(identity, needed, view)
 
     async def _verb(self, request: Request, target: ResourceTarget, verb: str) -> AnyResponse:
         match target.subresource, verb:
@@ -298,6 +312,10 @@ _CONNECTING = ("attach", "exec", "portforward")  # a WebSocket starts as a GET, 
 _OUR_CLIENT = "orchestr8/"
 _AUDIT_ID_HEADER = "audit-id"
 _MASTERS_HEADER = "orchestr8-masters"  # tells our command line to look up the masters again
+
+
+async def _at_once(flow: RequestFlow, work: Coroutine[Any, Any, AnyResponse], *, refusable: bool = True) -> AnyResponse:
+    return await work
 
 
 def _attributes(target: ResourceTarget, verb: str, request: Request) -> Attributes:
