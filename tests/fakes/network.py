@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import trio
 from trio.testing import memory_stream_one_way_pair
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.doctor.model import OverlaySurvey, ProbedPath
 from orchestr8.worker.network.base import (
     DIRECT,
@@ -19,7 +20,6 @@ from orchestr8.worker.network.base import (
     ProxyPort,
 )
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
-from orchestr8.worker.network.policy.resolve import PodPolicies
 
 
 class FakeNetwork:

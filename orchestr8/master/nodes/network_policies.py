@@ -67,7 +67,7 @@ class PolicyPeerSets:
                 affected |= {
                     Key("PeerSet", pod.spec.node_name or "", id_)
                     for pod in pods
-                    if _matches(selection, pod, _labels(view, pod.metadata.namespace))
+                    if is_peer(selection, pod, labels_of_namespace(view, pod.metadata.namespace))
                 }
         elif change.key.kind == "Namespace":
             labels = [each.metadata.labels if isinstance(each, Namespace) else {} for each in (before, after)]
@@ -185,24 +185,28 @@ def _encoded(view: View, key: Key, selection: PeerSelection) -> bytes | None:
     node = view.get(Node, "", key.namespace)
     networks = [parse_network(text) for text in node.spec.pod_ranges] if node is not None else []
     pods = [
-        pod for pod in view.pods_on(key.namespace) if _matches(selection, pod, _labels(view, pod.metadata.namespace))
+        pod
+        for pod in view.pods_on(key.namespace)
+        if is_peer(selection, pod, labels_of_namespace(view, pod.metadata.namespace))
     ]
-    peers = tuple(sorted(PolicyPeer(ips, _ports(selection, pod)) for pod in pods if (ips := _of(networks, _ips(pod)))))
+    peers = tuple(
+        sorted(PolicyPeer(ips, peer_ports(selection, pod)) for pod in pods if (ips := _of(networks, pod_ips(pod))))
+    )
     if not peers:
         return None
     return codec.encode(PeerSet(metadata=ObjectMeta(name=key.name, namespace=key.namespace), peers=peers))
 
 
-def _matches(selection: PeerSelection, pod: Pod, namespace_labels: dict[str, str]) -> bool:
+def is_peer(selection: PeerSelection, pod: Pod, namespace_labels: dict[str, str]) -> bool:
     """Return whether the pod is a peer now: it has an address of its own and has not finished."""
-    if not _ips(pod) or pod.spec.host_network or pod.has_finished:
+    if not pod_ips(pod) or pod.spec.host_network or pod.has_finished:
         return False
     if selection.namespaces is None:
         if pod.metadata.namespace != selection.namespace:
             return False
     elif not selectors.from_object(selection.namespaces).matches(namespace_labels):
         return False
-    if selection.port is not None and not _ports(selection, pod):
+    if selection.port is not None and not peer_ports(selection, pod):
         return False
     return selectors.from_object(selection.pods).matches(pod.metadata.labels)
 
@@ -220,12 +224,12 @@ def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
         return None
 
 
-def _ips(pod: Pod) -> tuple[str, ...]:
+def pod_ips(pod: Pod) -> tuple[str, ...]:
     ips = tuple(each.ip for each in pod.status.pod_ips if each.ip)
     return ips or ((pod.status.pod_ip,) if pod.status.pod_ip else ())
 
 
-def _ports(selection: PeerSelection, pod: Pod) -> tuple[int, ...]:
+def peer_ports(selection: PeerSelection, pod: Pod) -> tuple[int, ...]:
     named_port = selection.port
     if named_port is None:
         return ()
@@ -239,7 +243,7 @@ def _ports(selection: PeerSelection, pod: Pod) -> tuple[int, ...]:
     )
 
 
-def _labels(view: View, namespace: str) -> dict[str, str]:
+def labels_of_namespace(view: View, namespace: str) -> dict[str, str]:
     stored = view.get(Namespace, "", namespace)
     return dict(stored.metadata.labels) if stored is not None else {}
 
@@ -248,4 +252,4 @@ def _outline(pod: Pod) -> object:
     """Return what selections depend on in a pod, but for its ports, which never change."""
     meta = pod.metadata
     finished = pod.has_finished
-    return meta.uid, tuple(sorted(meta.labels.items())), pod.spec.node_name, _ips(pod), finished
+    return meta.uid, tuple(sorted(meta.labels.items())), pod.spec.node_name, pod_ips(pod), finished

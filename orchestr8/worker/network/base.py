@@ -12,10 +12,10 @@ from typing import Literal, Protocol
 import msgspec
 import trio
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
-from orchestr8.worker.network.policy.resolve import PodPolicies
 
 
 class NetworkFailed(Orchestr8Error):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import (
@@ -27,7 +28,6 @@ from orchestr8.worker.network.netns import dial
 from orchestr8.worker.network.overlay.overlay import Overlay
 from orchestr8.worker.network.pod_links import PodLinks
 from orchestr8.worker.network.policy.loader import PolicyLoader
-from orchestr8.worker.network.policy.resolve import PodPolicies
 from orchestr8.worker.network.services.api_relay import ApiRelay
 from orchestr8.worker.network.services.health_checks import HealthCheckServer
 from orchestr8.worker.network.services.loader import DesiredServices, ServiceLoader

@@ -12,8 +12,8 @@ import time
 
 import msgspec
 
+from orchestr8.api.network.allowed_traffic import AllowedTraffic, PodPolicies, PodPolicy, PortRange
 from orchestr8.api.network.policy import PolicyPeer
-from orchestr8.worker.network.policy.resolve import AllowedTraffic, PodPolicies, PodPolicy, PortRange
 from tests.bench.figures import Figure
 from tests.cluster.lab import Host, Lab
 from tests.cluster.network import agent

@@ -17,10 +17,10 @@ import pytest
 
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.worker.agent.pods.sandbox_spec import ClusterDns, resolv_conf
 from orchestr8.worker.dns.base import ADDRESS
-from orchestr8.worker.network.policy.resolve import PodPolicies
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import Host, HostProcess, Lab
 from tests.cluster.names import server, upstream

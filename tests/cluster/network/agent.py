@@ -17,10 +17,10 @@ import msgspec
 import structlog
 import trio
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.worker.network.base import ExternalTraffic, HealthCheck, NetworkFailed, NodeRoute, OverlaySpec, ProxyPort
 from orchestr8.worker.network.host.problems import RequiredPort
 from orchestr8.worker.network.kernel import KernelNetwork
-from orchestr8.worker.network.policy.resolve import PodPolicies
 
 _SHAPES: dict[str, tuple[Any, ...]] = {
     "sync_routes": (tuple[NodeRoute, ...], OverlaySpec),

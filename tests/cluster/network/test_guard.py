@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.api.network.policy import PolicyPeer
-from orchestr8.worker.network.policy.resolve import PodPolicies
 from tests.cluster.network.conftest import Nodes, answering, wait_listening
 
 METADATA = "169.254.169.254"

@@ -9,6 +9,7 @@ from collections import defaultdict
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.events import Event
+from orchestr8.api.network.allowed_traffic import resolve_policies
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
@@ -17,7 +18,6 @@ from orchestr8.master.controllers.loop import UNFORESEEN_ERROR
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.view import View
 from orchestr8.worker.agent.assignments import Assignments
-from orchestr8.worker.network.policy.resolve import resolve_policies
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, ContainerPhase, Sandbox
 from tests.simulation.cluster.client import Client
 from tests.simulation.cluster.world import SimWorker, World

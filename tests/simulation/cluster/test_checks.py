@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.worker.network.policy.resolve import PodPolicies
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment, network_policy, service, stateful_set
 from tests.simulation.cluster.run import _raise

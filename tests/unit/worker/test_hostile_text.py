@@ -8,12 +8,12 @@ import tomllib
 import pytest
 
 from orchestr8.api import codec
+from orchestr8.api.network import allowed_traffic
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.worker.agent.images.registries import trust
 from orchestr8.worker.agent.pods.sandbox_spec import ClusterDns, hosts_file, resolv_conf
 from orchestr8.worker.network import nft_table
 from orchestr8.worker.network.overlay.desired import node_routes
-from orchestr8.worker.network.policy import resolve
 from orchestr8.worker.network.policy import ruleset as policy_rules
 from orchestr8.worker.network.services import ports, ruleset
 from orchestr8.worker.network.services.endpoints import LocalNode
@@ -140,7 +140,7 @@ def written(documents):
     ):
         yield nft_table.replacement(ruleset.service_table(ruleset.port_rules(service_ports, place, {}), place, routes))
     yield nft_table.replacement(
-        policy_rules.policy_table(resolve.resolve_policies([pod], objects["NetworkPolicy"], ()))
+        policy_rules.policy_table(allowed_traffic.resolve_policies([pod], objects["NetworkPolicy"], ()))
     )
 
 

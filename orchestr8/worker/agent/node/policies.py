@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping
 import trio
 
 from orchestr8.api.meta import Object
+from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters, with_terminating_pods
 from orchestr8.logs import get_logger
 from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
-from orchestr8.worker.network.policy.resolve import PodPolicies, resolve_policies, with_masters, with_terminating_pods
 
 LOAD_SECONDS = 0.05  # the least time between two loads
 MEND_SECONDS = 10.0  # after this time rules that somebody else flushed are back

@@ -10,10 +10,10 @@ from collections.abc import Callable
 
 import trio
 
+from orchestr8.api.network.allowed_traffic import PodPolicies, PodPolicy
 from orchestr8.errors import Unavailable
 from orchestr8.worker.network import families, ipam
 from orchestr8.worker.network.base import NetworkFailed
-from orchestr8.worker.network.policy.resolve import PodPolicies, PodPolicy
 
 WAIT_SECONDS = 5.0  # then the pod gets an event, and tries again
 

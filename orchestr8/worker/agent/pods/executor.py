@@ -12,6 +12,7 @@ import trio
 
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
+from orchestr8.api.network.allowed_traffic import policy_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import LimitExceeded, Unavailable
 from orchestr8.logs import get_logger
@@ -38,7 +39,6 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
 from orchestr8.worker.agent.volumes.plan import VolumePending, VolumeSourceMissing
 from orchestr8.worker.dns import base as dns
 from orchestr8.worker.network.base import NetworkFailed
-from orchestr8.worker.network.policy.resolve import policy_of
 from orchestr8.worker.runtime.base import (
     LABEL_POD_IP,
     ContainerNotFound,

@@ -9,12 +9,12 @@ from __future__ import annotations
 import msgspec
 import trio
 
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.logs import get_logger
 from orchestr8.worker.network import nft_table
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.nft_table import parse_table
-from orchestr8.worker.network.policy.resolve import PodPolicies
 from orchestr8.worker.network.policy.ruleset import NAME, TEMPORARY_NAME, policy_table
 
 

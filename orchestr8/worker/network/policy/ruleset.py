@@ -19,10 +19,10 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 
+from orchestr8.api.network.allowed_traffic import AllowedTraffic, PodPolicies, PortRange
 from orchestr8.api.network.policy import PolicyPeer
 from orchestr8.worker.network.nft_table import NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import GATEWAY, link_name
-from orchestr8.worker.network.policy.resolve import AllowedTraffic, PodPolicies, PortRange
 
 MASTERS = "masters"  # the name of the set of the masters' addresses and ports
 OWN_PORTS = "own_ports"

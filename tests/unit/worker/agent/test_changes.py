@@ -15,6 +15,7 @@ from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeSpec, NodeStatus
 from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
+from orchestr8.api.network.allowed_traffic import PodPolicies
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.network.service import ServicePort as Port
@@ -36,7 +37,6 @@ from orchestr8.worker.network.base import (
     OverlaySpec,
     ProxyPort,
 )
-from orchestr8.worker.network.policy.resolve import PodPolicies
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, RuntimeFailed
 from tests.fakes.host import FakeHost
 from tests.fakes.network import FakeNetwork

@@ -8,10 +8,10 @@ from trio.testing import MockClock
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
+from orchestr8.api.network.allowed_traffic import PodPolicies, PodPolicy
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
-from orchestr8.worker.network.policy.resolve import PodPolicies, PodPolicy
 from tests.unit.worker.agent.world import container, pod, world
 
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.allowed_traffic import resolve_policies
 from orchestr8.api.network.policy import (
     IPBlock,
     NetworkPolicy,
@@ -22,7 +23,6 @@ from orchestr8.api.network.policy import (
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, ServicePort, SliceEndpointPort
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.worker.network.policy import ruleset as policy_rules
-from orchestr8.worker.network.policy.resolve import resolve_policies
 from tests.unit.worker.network.services.test_ports import endpoint, part, service, translated
 from tests.unit.worker.network.services.test_ruleset import made
 

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 from orchestr8.api.config import Namespace
 from orchestr8.api.meta import LabelSelector, LabelSelectorRequirement, ObjectMeta
+from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters
 from orchestr8.api.network.policy import (
     IPBlock,
     NetworkPolicyEgressRule,
@@ -29,7 +30,6 @@ from orchestr8.api.pods.pod import Pod, PodIP, PodStatus
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.network import nft_table
-from orchestr8.worker.network.policy.resolve import PodPolicies, resolve_policies, with_masters
 from orchestr8.worker.network.policy.ruleset import policy_table
 from tests.unit.worker.network.policy.two_nodes import NAMES, NODES, SPACES, TwoNodes, namespace, pod, policy
 from tests.unit.worker.network.services import nft_model

@@ -13,6 +13,7 @@ from typing import Any
 from orchestr8.api.cluster.node import Node, NodeSpec
 from orchestr8.api.config import Namespace
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.pods.pod import Container, ContainerPort, Pod, PodIP, PodSpec, PodStatus
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes
@@ -20,7 +21,6 @@ from orchestr8.master.nodes.network_policies import PolicyPeerSets
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.network import nft_table
 from orchestr8.worker.network.pod_links import link_name
-from orchestr8.worker.network.policy.resolve import PodPolicies, resolve_policies
 from orchestr8.worker.network.policy.ruleset import policy_table
 from tests.unit.master.controllers.cluster import World
 from tests.unit.worker.network.policy.naive import Cluster
