@@ -14,7 +14,6 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api.pods.pod import Pod
 from orchestr8.backup.manager import BackupManager, backup_problems, backup_summary
 from orchestr8.clock import Clock
 from orchestr8.doctor.model import DROPPED
@@ -26,9 +25,7 @@ from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.certificates import certificate_problems
-from orchestr8.master.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.proxy_checks import ProxyChecks
-from orchestr8.master.scheduler import explain
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem
 from orchestr8.raft.store import ReplicatedStore
@@ -162,13 +159,3 @@ class ClusterStatus:
         measured += certificate_problems(store.view(), self._keeper.hosts(), self._keeper.trust.authorities, now)
         raft = self._masters.status()
         return status.cluster_status(raft, store.members(), progress, store.view(), usage, now, measured) | further
-
-    def why(self, namespace: str, name: str) -> dict[str, Any]:
-        """Explain where a pod is and why it does not run, for `orchestr8 why`. Raises NotFound."""
-        now, view = self._clock.now(), self._store.view()
-        explanation = explain.explain(view, namespace, name, now)
-        pod = view.get(Pod, namespace, name)
-        assert pod is not None  # else explain had raised
-        problem = pod_problem(view, pod, now)
-        text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
-        return {"text": text, "explanation": explanation, "problem": problem}

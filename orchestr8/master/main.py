@@ -35,6 +35,7 @@ from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
+from orchestr8.master.apiserver.verbs import pod_questions
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
 from orchestr8.master.audit_log import AuditLog, open_log
 from orchestr8.master.autoscaler.loop import run_autoscaler
@@ -215,7 +216,10 @@ async def serve_master(
             offered.include(doctor.service())
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
-        routes: dict[str, OwnRoute] = {}
+        routes: dict[str, OwnRoute] = {
+            "why": pod_questions.why,
+            "reach": pod_questions.reach,
+        }
         deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
@@ -346,7 +350,6 @@ def _api_deps(
         masters=masters,
         is_master=lambda name: name in store.members().members,
         status_fn=gathered.report,
-        why_fn=gathered.why,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
         eviction_seconds=settings.master.eviction_seconds,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from urllib.parse import quote
 
 import click
 
@@ -10,18 +11,21 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.failures import CHECK_FAILED, Failure
 from orchestr8.cli.http import MERGE
+from orchestr8.cli.pods import find_pod
+from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.secrets import SETTINGS, wait_rotated
 
 
 @click.group(
     epilog="""\b
 Examples:
+  orchestr8 network reach deploy/db  who may talk to these pods, and to whom they may talk
   orchestr8 network show             how nodes reach each other, node by node
   orchestr8 network rotate-keys      new WireGuard keys on every node; no traffic is interrupted
 """
 )
 def network() -> None:
-    """Show the network between nodes, and rotate its keys."""
+    """Show the network between nodes, rotate its keys, and tell who may talk to whom."""
 
 
 @network.command()
@@ -98,3 +102,30 @@ def _node(node: dict[str, Any]) -> dict[str, Any]:
         "mtu": overlay.get("mtu"),
         "encrypted": {"True": "yes", "False": "no"}.get(conditions.get("TrafficEncrypted", ""), "?"),
     }
+
+
+@network.command()
+@click.argument("what", metavar="POD | KIND/NAME", shell_complete=complete_names("pods"))
+@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@with_cluster
+def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
+    """Show who may talk to a pod and to whom it may talk, by the NetworkPolicies of both sides."""
+    name = find_pod(cluster, what)[0]["metadata"]["name"]
+    answer = cluster.api.get(f"/orchestr8/v1/reach/{quote(cluster.namespace)}/{quote(name)}")
+    if output_format:
+        output.show_object(answer, output_format)
+        return
+    click.echo(f"Policies of pod {name}: {', '.join(answer['policies']) or 'none'}")
+    for heading, direction in (("From", answer["ingress"]), ("To", answer["egress"])):
+        rows = [
+            [each["workload"], each["pods"], ", ".join(each["ports"]) or f"closed by {each['closedBy']}"]
+            for each in direction["peers"]
+        ]
+        rows += [
+            [", ".join(each["networks"]) or "any address outside", "-", ", ".join(each["ports"])]
+            for each in direction["outside"]
+        ]
+        click.echo()
+        output.TextTable([heading, "Pods", "Ports"]).show(rows)
+    if not answer["allNamespaces"]:
+        click.echo("\nOnly namespaces whose pods and policies you may list are shown.")

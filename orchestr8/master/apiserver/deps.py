@@ -123,7 +123,7 @@ class ApiDeps:
 
     - ``trust`` has the CAs, which also sign tokens, and refuses revoked certificates.
     - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
-    - ``status_fn`` and ``why_fn(namespace, pod)`` return values for JSON; ``why_fn`` raises NotFound.
+    - ``status_fn`` returns a value for JSON.
     - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
     - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
@@ -143,7 +143,6 @@ class ApiDeps:
     trust: Trust
     masters: ClusterMasters
     status_fn: Callable[[], Awaitable[Any]]
-    why_fn: Callable[[str, str], Any]
     service_cidr: str = "10.96.0.0/16"
     node_port_range: str = "30000-32767"
     eviction_seconds: int = EVICTION_SECONDS

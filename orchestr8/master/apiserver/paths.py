@@ -16,7 +16,6 @@ from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs import hosts, images, masters
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
@@ -97,10 +96,6 @@ class PathHandler:
                 return await self._prometheus_text()
             case ["orchestr8", "v1", "status"]:
                 return _json_response(await self._deps.status_fn())
-            case ["orchestr8", "v1", "why", namespace, pod]:
-                if not accepts_stale(request):
-                    await self._deps.store.read_barrier()
-                return _json_response(self._deps.why_fn(namespace, pod))
             case []:
                 return _json_response({"paths": list(_PATHS)})
         discovery = discover(request, self._catalog.served(self._deps.store.view()))

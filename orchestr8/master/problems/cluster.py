@@ -44,7 +44,7 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
             continue
         problem = pod_problem(view, pod, now)
         if problem is not None and problem.reason != NODE_NOT_READY and _is_told(problem, now):
-            groups[(_owner(view, pod), problem.reason)].append(problem)
+            groups[(top_owner(view, pod), problem.reason)].append(problem)
     merged = [_merged(owner, group) for (owner, _), group in groups.items()]
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
 
@@ -63,7 +63,7 @@ def _is_told(problem: Problem, now: dt.datetime) -> bool:
     return problem.since is None or (now - problem.since).total_seconds() >= patience
 
 
-def _owner(view: View, pod: Pod) -> str:
+def top_owner(view: View, pod: Pod) -> str:
     """Return the top owner, such as ``deployment default/web``, or the pod itself if it has none."""
     namespace, owner = pod.metadata.namespace or "", ""
     obj: Object = pod

@@ -122,6 +122,23 @@ def explain(view: View, namespace: str, name: str, now: dt.datetime) -> Explanat
     return Explanation(namespace, name, state, headline, created, tuple(answers), hints, preemption)
 
 
+def without_others(explanation: Explanation, own_node: str | None) -> Explanation:
+    """Return the explanation for somebody who may read the pod alone: it tells no more than the pod's events do.
+
+    Other nodes lose their names, and all lose their labels and amounts. Hints and victims would name them again.
+    """
+    nodes = tuple(
+        NodeResult(
+            each.node if each.node == own_node else f"(node {number})",
+            each.fits,
+            tuple(FilterResult(cell.column, cell.ok, cell.summary.removeprefix("node(s) ")) for cell in each.cells),
+            each.scores,
+        )
+        for number, each in enumerate(explanation.nodes, 1)
+    )
+    return msgspec.structs.replace(explanation, nodes=nodes, hints=(), preemption="")
+
+
 def _preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], EvictionAllowance]) -> str:
     """Describe whether the scheduler can preempt pods of lower priority for this one."""
     nodes = cluster.nodes()

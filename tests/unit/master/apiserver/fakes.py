@@ -176,5 +176,4 @@ def deps(state: State, worker: FakeWorker) -> ApiDeps:
         trust=Trust(Authorities(AUTHORITY)),
         masters=FakeMasters(),
         status_fn=_nothing,
-        why_fn=lambda namespace, pod: {},
     )

@@ -16,7 +16,7 @@ from orchestr8.api.config import Namespace
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.clock import Clock
-from orchestr8.errors import NotFound, from_code
+from orchestr8.errors import from_code
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import (
@@ -158,7 +158,6 @@ class Api:
             masters=self.masters,
             is_master=lambda name: name in ("m1", "m2", "m3"),
             status_fn=_status,
-            why_fn=_why,
             ready_fn=lambda: self.ready,
         )
         self.handler = ApiHandler(self.deps)
@@ -214,9 +213,3 @@ class Api:
 
 async def _status() -> Any:
     return {"leader": "m1"}
-
-
-def _why(namespace: str, pod: str) -> Any:
-    if pod == "none":
-        raise NotFound(f'pods "{pod}" not found')
-    return {"text": f"{namespace}/{pod} waits"}

@@ -115,8 +115,6 @@ async def test_health_and_readiness(api: Api) -> None:
 
 async def test_our_own_paths(api: Api) -> None:
     assert await api.made("GET", "/orchestr8/v1/status") == {"leader": "m1"}
-    assert await api.made("GET", "/orchestr8/v1/why/default/p") == {"text": "default/p waits"}
-    assert (await api.call("GET", "/orchestr8/v1/why/default/none")).status == 404
 
 
 @pytest.mark.parametrize("path", ["/nowhere", "/api/v2", "/apis/none", "/apis/none/v1", "/openapi/v4"])

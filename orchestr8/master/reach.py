@@ -1,0 +1,215 @@
+"""Tell who may talk to a pod, and to whom it may talk. Pure.
+
+The clauses are those from which nodes make the kernel's rules, and peers are selected as they are for nodes. A
+connection passes on the ports that both the sender's egress and the receiver's ingress allow. Pods on a node's own
+network and the node itself are outside of all policies, and are not listed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
+
+import msgspec
+
+from orchestr8.addresses import parse_address, parse_network
+from orchestr8.api.network.allowed_traffic import (
+    AllowedTraffic,
+    PodPolicy,
+    PortRange,
+    is_covered,
+    resolve_policies,
+    selects,
+)
+from orchestr8.api.network.policy import NetworkPolicy, peer_selections
+from orchestr8.api.pods.pod import Pod
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.master.nodes.network_policies import is_peer, labels_of_namespace, peer_ports, pod_ips
+from orchestr8.master.problems.cluster import top_owner
+from orchestr8.store.view import View
+
+Ports = tuple[PortRange, ...]
+Clauses = tuple[AllowedTraffic, ...] | None  # None: not isolated
+
+_LAST_PORT = 65_535
+_ALL_PORTS: Ports = tuple(PortRange(protocol, 1, _LAST_PORT) for protocol in ("sctp", "tcp", "udp"))
+_NOT_ISOLATED = PodPolicy("")
+_NETWORKS_SHOWN = 100
+
+
+class Peers(msgspec.Struct, frozen=True, rename="camel"):
+    """Describes the pods of one workload, such as ``deployment shop/web``, for which the same ports are open.
+
+    ``ports``: ``all``, or texts such as ``TCP 80``; none if nothing passes. ``closed_by`` then says whose policies
+    refuse: ``egress`` is the sender's side, ``ingress`` the receiver's.
+    """
+
+    workload: str
+    pods: int
+    ports: tuple[str, ...]
+    closed_by: str
+
+
+class Addresses(msgspec.Struct, frozen=True):
+    """Describes what is allowed for addresses outside the cluster. Without ``networks`` it is every address."""
+
+    networks: tuple[str, ...]
+    ports: tuple[str, ...]
+
+
+class Direction(msgspec.Struct, frozen=True):
+    """Holds all peers of one direction, those that pass first."""
+
+    isolated: bool
+    peers: tuple[Peers, ...]
+    outside: tuple[Addresses, ...]
+
+
+class Reach(msgspec.Struct, frozen=True):
+    """Holds both directions of one pod and the policies that select it."""
+
+    pod: str
+    policies: tuple[str, ...]
+    ingress: Direction
+    egress: Direction
+
+
+def reach_of(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Reach:
+    """Return the pod's peers in the namespaces that ``is_visible`` accepts.
+
+    Raises NotFound, and BadRequest for a pod that has no address of its own.
+    """
+    pod = view.get(Pod, namespace, name)
+    if pod is None:
+        raise NotFound(f'pod "{name}" not found in namespace "{namespace}"')
+    if pod.spec.host_network:
+        raise BadRequest(f"pod {name} uses the network of its node, where no NetworkPolicy applies")
+    if not _has_own_address(pod):
+        raise BadRequest(f"pod {name} has no address at the moment: ask about one that runs")
+    is_visible = cache(is_visible)
+    others = [
+        each
+        for each in view.list(Pod)
+        if each.metadata.uid != pod.metadata.uid and _has_own_address(each) and is_visible(each.metadata.namespace)
+    ]
+    policies = view.list(NetworkPolicy)
+    connections = _Connections(view, [pod, *others], policies)
+    owners = [top_owner(view, each) for each in others]
+    own = connections.policy_of(pod)
+    return Reach(
+        name,
+        tuple(each.metadata.name for each in view.list(NetworkPolicy, namespace) if selects(each, pod)),
+        _direction(own.ingress, owners, (connections.between(each, pod) for each in others)),
+        _direction(own.egress, owners, (connections.between(pod, each) for each in others)),
+    )
+
+
+class _Connections:
+    """Decides on which ports one pod may connect to another."""
+
+    def __init__(self, view: View, pods: Sequence[Pod], policies: Sequence[NetworkPolicy]) -> None:
+        resolved = resolve_policies(pods, policies, ())
+        self._policies = {each.pod_uid: each for each in resolved.pods}
+        self._protocols = resolved.protocols
+        self._selections = {each.id: each for policy in policies for each in peer_selections(policy)}
+        self._labels = cache(lambda namespace: labels_of_namespace(view, namespace))
+
+    def policy_of(self, pod: Pod) -> PodPolicy:
+        return self._policies.get(pod.metadata.uid, _NOT_ISOLATED)
+
+    def between(self, sender: Pod, receiver: Pod) -> tuple[Ports, str]:
+        """Return the ports that are open in any family of addresses, and which side closes if there are none."""
+        egress, ingress = self.policy_of(sender).egress, self.policy_of(receiver).ingress
+        if egress is None and ingress is None:
+            return _ALL_PORTS, ""
+        passing: list[PortRange] = []
+        may_leave = may_enter = False
+        for source in pod_ips(sender):
+            for target in (each for each in pod_ips(receiver) if (":" in each) == (":" in source)):
+                leaving, entering = self._allowed(egress, receiver, target), self._allowed(ingress, sender, source)
+                may_leave, may_enter = may_leave or bool(leaving), may_enter or bool(entering)
+                passing += _in_both(leaving, entering)
+        if passing:
+            return _joined(passing), ""
+        return (), "egress and ingress" if may_leave == may_enter else "ingress" if may_leave else "egress"
+
+    def _allowed(self, clauses: Clauses, peer: Pod, address: str) -> Ports:
+        if clauses is None:
+            return _ALL_PORTS
+        return _joined(port for clause in clauses for port in self._allowed_by(clause, peer, address))
+
+    def _allowed_by(self, clause: AllowedTraffic, peer: Pod, address: str) -> Ports:
+        if clause.networks is not None and not _is_within(address, clause.networks):
+            return ()
+        if clause.peer_set:
+            selection = self._selections[clause.peer_set]
+            if not is_peer(selection, peer, self._labels(peer.metadata.namespace)):
+                return ()
+            if clause.with_ports:
+                protocol = self._protocols[clause.peer_set]
+                return tuple(PortRange(protocol, port, port) for port in peer_ports(selection, peer))
+        return _ports_of(clause)
+
+
+def _direction(clauses: Clauses, owners: Sequence[str], verdicts: Iterable[tuple[Ports, str]]) -> Direction:
+    counted = Counter(zip(owners, verdicts, strict=True))
+    peers = [Peers(owner, pods, _texts(ports), closed_by) for (owner, (ports, closed_by)), pods in counted.items()]
+    peers.sort(key=lambda each: (not each.ports, each.workload, each.ports))
+    outside = (
+        Addresses((clause.networks or ())[:_NETWORKS_SHOWN], _texts(_joined(_ports_of(clause))))
+        for clause in ((AllowedTraffic(),) if clauses is None else clauses)
+        if not clause.peer_set and clause.networks != ()
+    )
+    return Direction(clauses is not None, tuple(peers), tuple(outside))
+
+
+def _has_own_address(pod: Pod) -> bool:
+    return is_covered(pod) and bool(pod_ips(pod))
+
+
+def _is_within(address: str, networks: Iterable[str]) -> bool:
+    try:
+        parsed = parse_address(address)
+    except ValueError:
+        return False
+    return any(parsed in parse_network(each) for each in networks)
+
+
+def _ports_of(clause: AllowedTraffic) -> Ports:
+    if clause.ports is None:
+        return _ALL_PORTS
+    return tuple(each if each.first else PortRange(each.protocol, 1, _LAST_PORT) for each in clause.ports)
+
+
+def _joined(ports: Iterable[PortRange]) -> Ports:
+    """Return the ranges in order, those that touch each other as one."""
+    joined: list[PortRange] = []
+    for each in sorted(ports):
+        if joined and joined[-1].protocol == each.protocol and each.first <= joined[-1].last + 1:
+            joined[-1] = PortRange(each.protocol, joined[-1].first, max(joined[-1].last, each.last))
+        else:
+            joined.append(each)
+    return tuple(joined)
+
+
+def _in_both(left: Ports, right: Ports) -> Iterator[PortRange]:
+    """Yield what two lists of joined ranges have in common, in one pass over both."""
+    i = j = 0
+    while i < len(left) and j < len(right):
+        one, other = left[i], right[j]
+        first, last = max(one.first, other.first), min(one.last, other.last)
+        if one.protocol == other.protocol and first <= last:
+            yield PortRange(one.protocol, first, last)
+        if (one.protocol, one.last) < (other.protocol, other.last):
+            i += 1
+        else:
+            j += 1
+
+
+def _texts(ports: Ports) -> tuple[str, ...]:
+    if ports == _ALL_PORTS:
+        return ("all",)
+    return tuple(
+        f"{each.protocol.upper()} {each.first}" + (f"-{each.last}" if each.last != each.first else "") for each in ports
+    )

@@ -1,0 +1,67 @@
+"""`why` and `network reach` answer the user of one namespace, and tell nothing of what that user may not read."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+
+import pytest
+
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.verbs import pod_questions
+from tests.unit.master.apiserver import samples
+from tests.unit.master.apiserver.local_api import Api
+
+RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
+ANN = {"impersonate_user": "ann"}
+
+
+async def allow_ann(api, group, *resources):
+    name = {"name": resources[0]}
+    rule = {"apiGroups": [group], "resources": resources, "verbs": ["get", "list"]}
+    await api.made("POST", f"{RBAC}/roles", {"metadata": name, "rules": [rule]})
+    binding = {"metadata": name, "roleRef": {"kind": "Role", **name}, "subjects": [{"kind": "User", "name": "ann"}]}
+    await api.made("POST", f"{RBAC}/rolebindings", binding)
+
+
+@pytest.fixture
+async def api():
+    api = Api()
+    routes = {"why": pod_questions.why, "reach": pod_questions.reach}
+    api.handler = ApiHandler(dataclasses.replace(api.deps, routes=routes))
+    await allow_ann(api, "", "pods")
+    return api
+
+
+async def test_why_tells_the_user_of_one_namespace_the_reasons_but_nothing_of_nodes(api):
+    await api.made("POST", "/api/v1/nodes", {"metadata": {"name": "vault-1", "labels": {"disk": "classified"}}})
+    await api.made("POST", samples.PODS, samples.pod(nodeSelector={"disk": "ssd"}))
+    whole = await api.made("GET", "/orchestr8/v1/why/default/p")
+    assert "vault-1" in whole["text"] and "has disk=classified" in whole["text"]
+    own = await api.made("GET", "/orchestr8/v1/why/default/p", **ANN)
+    assert "0 of 1 nodes fit" in own["text"] and "didn't match Pod's node affinity/selector" in own["text"]
+    assert "vault-1" not in json.dumps(own) and "classified" not in json.dumps(own)
+    asked = ("default/none", "other/none", "default", "default/p/more")
+    assert [(await api.call("GET", f"/orchestr8/v1/why/{each}", **ANN)).status for each in asked] == [
+        404,
+        403,
+        404,
+        404,
+    ]
+
+
+async def test_reach_lists_the_namespaces_whose_pods_and_policies_the_caller_may_list(api):
+    for number, (space, name) in enumerate((("default", "a"), ("default", "b"), ("other", "c")), 1):
+        pods = f"/api/v1/namespaces/{space}/pods"
+        made = await api.made("POST", pods, samples.pod(name))
+        await api.made("PUT", f"{pods}/{name}/status", {**made, "status": {"podIP": f"10.70.0.{number}"}})
+
+    async def seen(**who):
+        answer = await api.made("GET", "/orchestr8/v1/reach/default/a", **who)
+        return [each["workload"] for each in answer["egress"]["peers"]], answer["allNamespaces"]
+
+    refused = await api.call("GET", "/orchestr8/v1/reach/default/a", **ANN)
+    assert refused.status == 403 and "networkpolicies" in refused.value["message"]
+    await allow_ann(api, "networking.k8s.io", "networkpolicies")
+    assert await seen() == (["pod default/b", "pod other/c"], True)
+    assert await seen(**ANN) == (["pod default/b"], False)

@@ -1,0 +1,78 @@
+"""Who may talk to whom is what a naive reading of the policies says, which real packets are held against too."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from orchestr8.api.meta import LabelSelector
+from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
+from orchestr8.errors import BadRequest
+from orchestr8.master.reach import Addresses, Peers, reach_of
+from tests.cluster.policy.test_truth_table import CASES
+from tests.unit.worker.network.policy.test_policies import anything
+from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
+
+NINE = [
+    *(namespace(space, ns=space) for space in SPACES),
+    *(pod(space, name, "w1" if name == "a" else "w2", pod=name) for space in SPACES for name in NAMES),
+]
+
+
+def _is_open(ports, protocol, port):
+    ranges = [text.split()[1].split("-") for text in ports if text.startswith(protocol)]
+    return ports == ("all",) or any(int(each[0]) <= port <= int(each[-1]) for each in ranges)
+
+
+def _check(objects):
+    cluster = TwoNodes(*objects)
+    readings = [cluster.cluster(4), cluster.cluster(6)]
+    running = {
+        f"pod {each.metadata.namespace}/{each.metadata.name}": each
+        for each in readings[0].pods
+        if each.status.pod_ip and not each.spec.host_network
+    }
+    for own in running.values():
+        reach = reach_of(cluster.world.view, own.metadata.namespace, own.metadata.name, lambda _: True)
+        for direction, step in ((reach.egress, 1), (reach.ingress, -1)):
+            assert len(direction.peers) == len(running) - 1
+            for peer in direction.peers:
+                ends = (own, running[peer.workload])[::step]
+                for asked in (("TCP", 80), ("TCP", 81), ("TCP", 91), ("UDP", 80), ("SCTP", 80)):
+                    assert _is_open(peer.ports, *asked) == any(each.allows(*ends, *asked) for each in readings)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_the_cases_that_real_packets_are_tried_on(case):
+    _check([*NINE, *CASES[case]])
+
+
+@settings(max_examples=60)
+@given(st.lists(anything, min_size=4, max_size=14))
+def test_any_policies(objects):
+    _check([*NINE[3:7], *objects])
+
+
+def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
+    rule = NetworkPolicyIngressRule(
+        from_=(NetworkPolicyPeer(ip_block=IPBlock(cidr="192.0.2.0/24")),),
+        ports=(NetworkPolicyPort(port=80), NetworkPolicyPort(port=81, end_port=90)),
+    )
+    guard = policy("x", "guard", pod_selector=LabelSelector(match_labels={"pod": "a"}), ingress=(rule,))
+    silent = policy("y", "silent", pod_selector=LabelSelector(), policy_types=("Egress",))
+    view = TwoNodes(pod("x", "a", pod="a"), pod("x", "b"), pod("y", "a"), pod("z", "a"), guard, silent).world.view
+    reach = reach_of(view, "x", "a", lambda space: space != "z")
+    assert reach.policies == ("guard",)
+    assert reach.ingress.peers == (Peers("pod x/b", 1, (), "ingress"), Peers("pod y/a", 1, (), "egress and ingress"))
+    assert reach.ingress.outside == (Addresses(("192.0.2.0/24",), ("TCP 80-90",)),)
+    assert not reach.egress.isolated and reach.egress.outside == (Addresses((), ("all",)),)
+    assert reach_of(view, "x", "b", lambda space: space == "y").ingress.peers == (Peers("pod y/a", 1, (), "egress"),)
+
+
+@pytest.mark.parametrize(
+    ("how", "words"), [({"host": True}, "network of its node"), ({"running": False}, "no address")]
+)
+def test_a_pod_without_an_address_of_its_own_is_refused(how, words):
+    with pytest.raises(BadRequest, match=words):
+        reach_of(TwoNodes(pod("x", "a", **how)).world.view, "x", "a", lambda _: True)
