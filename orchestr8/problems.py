@@ -1,14 +1,16 @@
 """Describe one thing that is wrong: its cause, since when, whom it hurts, and the command that mends it. Pure.
 
-`orchestr8 status`, `doctor`, `why`, `apply --wait` and /metrics all show this one shape, in the words of ``text``.
+`orchestr8 status`, `doctor`, `why`, `apply --wait`, /metrics, notifications and the dashboard all show this one shape,
+in the words of ``text``.
 """
 
 from __future__ import annotations
 
 import datetime as dt
+import hashlib
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from typing import Final, Literal
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -18,6 +20,16 @@ FAILURE: Final = "failure"  # a part of the cluster itself does not work
 CLUSTER = "cluster"  # what a problem hurts that is no single host's or object's
 PROBLEMS_SHOWN = 20  # of one reason; the rest is only counted
 _NEXT = ". Next: "
+# A pod that fails goes back and forth between these reasons, and it is the same problem all the while.
+_SAME_AS = {"ErrImagePull": "ImagePullBackOff", "Error": "CrashLoopBackOff", "OOMKilled": "CrashLoopBackOff"}
+
+
+class Subject(msgspec.Struct, frozen=True):
+    """Names what a problem hurts. ``kind`` is in lower case; ``namespace`` is "" for hosts and the cluster."""
+
+    kind: str
+    namespace: str
+    name: str
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -39,6 +51,19 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pods: int = 0
     lasting: bool = False
 
+    @property
+    def subject(self) -> Subject:
+        """Return ``hurts`` in its parts. Hosts of older versions send nothing else, so it is the one source."""
+        kind, _, rest = self.hurts.partition(" ")
+        namespace, _, name = rest.partition("/")
+        return Subject(kind, namespace, name) if name and kind != "image" else Subject(kind, "", rest)
+
+    @property
+    def id(self) -> str:
+        """Return a name that is the same on every master, however the words and counts of the cause change."""
+        key = f"{_SAME_AS.get(self.reason, self.reason)} {self.hurts}"
+        return hashlib.blake2b(key.encode(errors="replace"), digest_size=6).hexdigest()
+
     def text(self, now: dt.datetime | None = None) -> str:
         """Return the problem in one line; without ``now`` it does not say for how long."""
         several = f" ({self.pods} pods)" if self.pods > 1 else ""
@@ -56,6 +81,33 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             if seconds >= 2 * size or unit == "s":
                 return f", for {seconds // size} {unit}"
         raise AssertionError("unreachable: seconds are the last unit")
+
+
+class RecentStatus(msgspec.Struct, frozen=True):
+    """Holds a master's status as it was ``at`` a moment ago, and its problems by their ids. Many readers share it."""
+
+    at: dt.datetime
+    status: Mapping[str, Any]
+    problems: Mapping[str, Problem]
+
+
+def hurts_of(kind: str, namespace: str, name: str) -> str:
+    """Return ``Problem.hurts`` for an object. An owner's kind is any text of a user's, and must name no namespace."""
+    return f"{''.join(kind.lower().split())} {namespace}/{name}"
+
+
+def by_id(problems: Iterable[Problem]) -> dict[str, Problem]:
+    """Return the problems in their order. Further ones with the same reason and subject get a number behind the id."""
+    counts = Counter[str]()
+    found = {}
+    for each in problems:
+        counts[id_ := each.id] += 1
+        found[id_ if counts[id_] == 1 else f"{id_}-{counts[id_]}"] = each
+    return found
+
+
+def problem_json(id_: str, problem: Problem) -> dict[str, Any]:
+    return {"id": id_, "subject": msgspec.to_builtins(problem.subject), **msgspec.to_builtins(problem)}
 
 
 def as_message(cause: str, remedy: str) -> str:

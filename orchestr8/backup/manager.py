@@ -64,7 +64,8 @@ def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
     master = f"master {report.master}"
 
     def problem(reason: str, cause: str, remedy: str = "orchestr8 backup create") -> Problem:
-        return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy)
+        since = (report.newest_at or report.since) + OLD_AFTER if reason == "BackupOld" else None
+        return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy, since=since)
 
     if not report.enabled:
         return [problem("BackupsOff", f"{master} makes no backups", "set backup.enabled = true in its master.toml")]

@@ -35,7 +35,7 @@ from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.apiserver.verbs import pod_questions
+from orchestr8.master.apiserver.verbs import pod_questions, problems
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
 from orchestr8.master.audit_log import AuditLog, open_log
 from orchestr8.master.autoscaler.loop import run_autoscaler
@@ -210,7 +210,7 @@ async def serve_master(
         offered.include(mirror_pod_service(store, context.clock, context.names))
         keeper = TrustKeeper(trust, store, nodes.workers, context.key_folder, context.clock, context.names)
         offered.include(keeper.service())
-        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups)
+        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups, offered)
         if context.instruments is not None:
             doctor = ClusterDoctor(store, nodes.workers, context.clock, context.instruments, settings.master.api_port)
             offered.include(doctor.service())
@@ -219,6 +219,7 @@ async def serve_master(
         routes: dict[str, OwnRoute] = {
             "why": pod_questions.why,
             "reach": pod_questions.reach,
+            "problems": problems.answer,
         }
         deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
@@ -324,6 +325,7 @@ def _api_deps(
     nodes: NodeService,
     clocks: ClockChecks,
     backups: BackupHandler | None,
+    offered: RpcService,
 ) -> ApiDeps:
     def verify(token: str, since: dt.datetime | None = None) -> Identity | None:
         try:
@@ -339,6 +341,7 @@ def _api_deps(
     gathered = ClusterStatus(
         store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper
     )
+    offered.include(gathered.service())
     return ApiDeps(
         store=store,
         sessions=nodes.workers,
@@ -350,6 +353,7 @@ def _api_deps(
         masters=masters,
         is_master=lambda name: name in store.members().members,
         status_fn=gathered.report,
+        recent_status_fn=gathered.recent,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
         eviction_seconds=settings.master.eviction_seconds,

@@ -24,10 +24,11 @@ from orchestr8.api.status import find_condition
 from orchestr8.master import settings, store_health
 from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.master.problems.ageing import version_skew
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.master.problems.masters import Replication, master_problems, state_differs
 from orchestr8.master.upgrade import record
-from orchestr8.problems import Problem, problem_lines, worst_first
+from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority
 from orchestr8.raft.health.stats import RaftStatus
@@ -51,31 +52,40 @@ def cluster_status(
     uses: Mapping[str, NodeUsage] | None = None,
     now: dt.datetime = _LONG_AGO,
     measured: Sequence[Problem] = (),
+    first_seen: Mapping[str, dt.datetime] | None = None,
 ) -> dict[str, Any]:
     """Return the whole status, JSON-able.
 
     ``quorum``: this master hears a leader, or leads a majority; without it ``revision`` may be old. ``progress``: what
     the leader reports of the others, None if it could not be asked. Without ``now`` nothing has aged.
-    ``measured``: the problems that are in no state, such as those of clocks and backups.
+    ``measured``: the problems that are in no state, such as those of clocks and backups. ``first_seen``: by id, since
+    when each problem is known that does not tell itself; one that is not in it has just begun.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
     nodes = [_node(node, (uses or {}).get(node.metadata.name)) for node in stored_nodes]
-    phases = Counter(pod.status.phase or "Pending" for pod in view.list(Pod))
     alarms = [state_differs(raft.audit)] if raft.audit is not None and raft.audit.differs else []
     of_masters = master_problems(raft, members, progress, has_quorum(raft))
-    problems = worst_first([*of_masters, *measured, *state_problems(view, now)])
+    found = worst_first([*of_masters, *measured, *state_problems(view, now), *version_skew(view, raft.versions)])
+    problems = by_id([*alarms, *found])
+    if first_seen is not None:
+        undated = ((id_, each) for id_, each in problems.items() if each.since is None)
+        problems |= {id_: msgspec.structs.replace(each, since=first_seen.get(id_, now)) for id_, each in undated}
     upgrade = record.read(view)[0]
     return {
         **master_list(raft, members, progress),
         "upgrade": upgrade and record.as_json(upgrade),
         "nodes": nodes,
         "network": _network_json(cluster_settings, stored_nodes),
-        "pods": dict(sorted(phases.items())),
+        "pods": view.derived(frozenset({"Pod"}), _phases),
         "store": store_health.status_json(raft),
         "alarms": problem_lines(alarms),
-        "problems": msgspec.to_builtins([*alarms, *problems]),
-        "warnings": problem_lines(problems, now),
+        "problems": [problem_json(id_, each) for id_, each in problems.items()],
+        "warnings": problem_lines(list(problems.values())[len(alarms) :], now),
     }
+
+
+def _phases(view: View) -> dict[str, int]:
+    return dict(sorted(Counter(pod.status.phase or "Pending" for pod in view.list(Pod)).items()))
 
 
 def master_list(raft: RaftStatus, members: Members, progress: Replication) -> dict[str, Any]:

@@ -29,9 +29,11 @@ def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None
     status = until(
         "nothing is warned of but this machine's own disk, and that when it is slow",
         lambda: json.loads(cluster.cli("status", "-o", "json")),
-        holds=lambda status: len(status["warnings"]) == ((status["store"]["fsyncP99Seconds"] or 0) > SLOW_SYNC_SECONDS),
+        holds=lambda status: {each["reason"] for each in status["problems"]} <= {"SlowDisk"},
         seconds=90,
     )
+    is_slow = (status["store"]["fsyncP99Seconds"] or 0) > SLOW_SYNC_SECONDS
+    assert (f"master {status['answeredBy']}" in [each["hurts"] for each in status["problems"]]) == is_slow
     assert status["quorum"] and status["leader"] in {"m1", "m2", "m3"}
     assert [master["name"] for master in status["masters"]] == ["m1", "m2", "m3"]
     assert all(master["connected"] for master in status["masters"])

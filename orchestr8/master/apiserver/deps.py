@@ -23,6 +23,7 @@ from orchestr8.master.audit_log import AuditEntry
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.names import NameGenerator
 from orchestr8.pki.trust import Trust
+from orchestr8.problems import RecentStatus
 from orchestr8.raft.membership.members import MemberChange as MembersChange
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key, Result, Txn
@@ -107,6 +108,10 @@ async def _no_usage() -> Mapping[str, NodeUsage]:
     return {}
 
 
+async def _no_status() -> RecentStatus:
+    return RecentStatus(dt.datetime.min.replace(tzinfo=dt.UTC), {}, {})
+
+
 class TokenVerifier(Protocol):
     """Authenticate bearer tokens."""
 
@@ -124,6 +129,7 @@ class ApiDeps:
     - ``trust`` has the CAs, which also sign tokens, and refuses revoked certificates.
     - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
     - ``status_fn`` returns a value for JSON.
+    - ``recent_status_fn`` returns the status of a moment ago, which costs little however many ask for it.
     - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
     - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
@@ -151,6 +157,7 @@ class ApiDeps:
     staleness_fn: Callable[[], Staleness] = field(default=lambda: Staleness("", 0.0))
     store_metrics_fn: Callable[[], str] = field(default=str)
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
+    recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)
     doctor_fn: Callable[[], Awaitable[Any]] | None = None
     backups: BackupEndpoints | None = None
     upgrades: UpgradeEndpoints | None = None

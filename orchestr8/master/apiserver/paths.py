@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.problems import Problem, problem_metrics
+from orchestr8.problems import problem_metrics
 
 _PATHS = (
     "/.well-known/openid-configuration",
@@ -35,6 +35,7 @@ _PATHS = (
     "/orchestr8/v1/backups",
     "/orchestr8/v1/certificates",
     "/orchestr8/v1/masters",
+    "/orchestr8/v1/problems",
     "/orchestr8/v1/status",
     "/orchestr8/v1/volumes",
     "/readyz",
@@ -104,7 +105,7 @@ class PathHandler:
         return discovery
 
     async def _prometheus_text(self) -> Response:
-        problems = msgspec.convert((await self._deps.status_fn()).get("problems", ()), list[Problem])
+        problems = list((await self._deps.recent_status_fn()).problems.values())
         text = self.metrics.text(self._deps.store.revision, self._watches.count) + self._deps.store_metrics_fn()
         if self._deps.backups is not None:
             text += self._deps.backups.metrics()

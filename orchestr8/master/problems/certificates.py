@@ -28,4 +28,5 @@ def certificate_problems(
     # From then on new kubeconfigs end early, with their CA.
     elif (ends := own.newest.certificate.not_valid_after_utc) - now < PERSON_LIFE:
         cause = f"the cluster's CA ends on {ends:%Y-%m-%d}, and with it every certificate"
-        yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy="orchestr8 cert rotate-ca")
+        remedy = "orchestr8 cert rotate-ca"
+        yield Problem(reason="CAEnds", cause=cause, hurts="cluster", remedy=remedy, since=ends - PERSON_LIFE)

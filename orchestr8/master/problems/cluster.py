@@ -17,7 +17,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.controllers.ingress import controller, routing
 from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of
-from orchestr8.problems import CLUSTER, FAILURE, Problem
+from orchestr8.problems import CLUSTER, FAILURE, Problem, hurts_of
 from orchestr8.store.view import View
 
 _PATIENCE_SECONDS = 10  # what passes sooner belongs to every start
@@ -38,20 +38,23 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
 
     Pods of a silent node are left out: the status warns of the node itself.
     """
-    groups: dict[tuple[str, str], list[Problem]] = defaultdict(list)
-    for pod in view.list(Pod):
-        if pod.has_finished or _is_well(pod):
-            continue
+    groups: dict[str, list[Problem]] = defaultdict(list)
+    for pod in view.derived(frozenset({"Pod"}), _unwell):
         problem = pod_problem(view, pod, now)
         if problem is not None and problem.reason != NODE_NOT_READY and _is_told(problem, now):
-            groups[(top_owner(view, pod), problem.reason)].append(problem)
-    merged = [_merged(owner, group) for (owner, _), group in groups.items()]
+            of_owner = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
+            groups[of_owner.id].append(of_owner)
+    merged = map(_merged, groups.values())
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
 
 
-def _merged(owner: str, group: Sequence[Problem]) -> Problem:
+def _merged(group: Sequence[Problem]) -> Problem:
     first = min(group, key=lambda problem: problem.since or dt.datetime.max.replace(tzinfo=dt.UTC))
-    return msgspec.structs.replace(first, hurts=owner or first.hurts, pods=len(group))
+    return msgspec.structs.replace(first, pods=len(group))
+
+
+def _unwell(view: View) -> list[Pod]:
+    return [pod for pod in view.list(Pod) if not (pod.has_finished or _is_well(pod))]
 
 
 def _is_well(pod: Pod) -> bool:
@@ -71,7 +74,7 @@ def top_owner(view: View, pod: Pod) -> str:
         above = controller_of(obj)
         if above is None:
             break
-        owner = f"{above.kind.lower()} {namespace}/{above.name}"
+        owner = hurts_of(above.kind, namespace, above.name)
         stored = view.stored(above.kind, namespace, above.name)
         if stored is None:
             break

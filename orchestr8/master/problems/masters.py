@@ -45,9 +45,7 @@ def master_problems(raft: RaftStatus, members: Members, progress: Replication, q
 def store_problems(raft: RaftStatus) -> Iterator[Problem]:
     """Yield the problems of disks and of the store's size."""
     me, stats = raft.node_id, raft.stats
-    if raft.disk_error:
-        cause = f"master {me} cannot write its journal: {raft.disk_error}"
-        yield _of_master(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, there=True)
+    yield from disk_problems(raft)
     yield from map(old_copy, raft.stale_disks)
     if stats is None:
         return
@@ -55,13 +53,21 @@ def store_problems(raft: RaftStatus) -> Iterator[Problem]:
         free = f" ({stats.disk_free_bytes // limits.MIB} MiB)" if name == me else ""
         cause = f"No space left on the disk of its state directory{free}: it leads no more than it must"
         yield _of_master(name, "LowOnSpace", cause, _FREE_SPACE, FAILURE, there=True)
-    if slow := slow_disk(me, stats.sync_p99_seconds or 0.0):
-        yield slow
     full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
     if full > _FULL_WARNING_SHARE:
         size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
         cause = f"the store is {full:.0%} full ({size}): at 100 % nothing can be created"
         yield _of_cluster("StoreFull", cause, "orchestr8 get all,configmaps,secrets -A  # delete what is not needed")
+
+
+def disk_problems(raft: RaftStatus) -> Iterator[Problem]:
+    """Yield what only this master knows of its disk."""
+    me = raft.node_id
+    if raft.disk_error:
+        cause = f"master {me} cannot write its journal: {raft.disk_error}"
+        yield _of_master(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, there=True)
+    if raft.stats is not None and (slow := slow_disk(me, raft.stats.sync_p99_seconds or 0.0)):
+        yield slow
 
 
 def old_copy(copy: StaleDisk) -> Problem:

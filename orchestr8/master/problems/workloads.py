@@ -19,7 +19,7 @@ from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master import settings
-from orchestr8.problems import Problem
+from orchestr8.problems import Problem, hurts_of
 from orchestr8.store.view import View
 
 _CLAIM_SECONDS = 30  # a claim and its class may come in any order, and a provisioner needs a moment
@@ -72,7 +72,7 @@ def _refused(workload: Object, why: str, since: dt.datetime | None) -> Problem:
     return Problem(
         reason="QuotaRefuses" if by_quota else "FailedCreate",
         cause=f"its pods are refused: {why}",
-        hurts=f"{owner.kind.lower()} {namespace}/{owner.name}" if owner is not None else _hurts(workload),
+        hurts=hurts_of(owner.kind, namespace, owner.name) if owner is not None else _hurts(workload),
         remedy=f"orchestr8 describe resourcequota -n {namespace}  # raise it, or ask for less"
         if by_quota
         else f"orchestr8 describe {_typed(workload)}",
@@ -125,7 +125,7 @@ def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def _hurts(obj: Object) -> str:
-    return f"{obj.kind.lower()} {obj.metadata.namespace}/{obj.metadata.name}"
+    return hurts_of(obj.kind, obj.metadata.namespace, obj.metadata.name)
 
 
 def _typed(obj: Object) -> str:

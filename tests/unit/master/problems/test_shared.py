@@ -1,0 +1,113 @@
+"""A problem has a lasting id and a subject, by which each user sees those of what he may read."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+
+import pytest
+
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.verbs import problems as route
+from orchestr8.master.problems.ageing import unused_images, version_skew
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.problems import Problem, RecentStatus, Subject, by_id
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.problems.test_listing import NOW, OWNED, made
+from tests.unit.master.test_status import holding
+
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+
+
+def problem(hurts, reason="Odd", **more):
+    return Problem(reason=reason, cause="it is odd", hurts=hurts, remedy="wait", **more)
+
+
+def waiting_pod(name, reason, metadata=OWNED):
+    status = {"phase": "Pending", "containerStatuses": [{"name": "c", "state": {"waiting": {"reason": reason}}}]}
+    return made("Pod", name, metadata, spec={"nodeName": "w1"}, status=status)
+
+
+@pytest.mark.parametrize(
+    ("hurts", "subject"),
+    [
+        ("cluster", ("cluster", "", "")),
+        ("node w1", ("node", "", "w1")),
+        ("deployment shop/web", ("deployment", "shop", "web")),
+        ("image shop/team/web:1", ("image", "", "shop/team/web:1")),
+    ],
+)
+def test_the_subject_is_what_is_hurt(hurts, subject):
+    assert problem(hurts).subject == Subject(*subject)
+
+
+def test_an_owners_kind_cannot_move_a_problem_into_another_namespace():
+    owned = {"ownerReferences": [{"kind": "deployment bank/x", "name": "web", "uid": "d", "controller": True}]}
+    (found,) = state_problems(holding(waiting_pod("a", "ErrImagePull", owned)), NOW)
+    assert found.subject.namespace == "shop"
+
+
+def test_pods_that_alternate_between_two_reasons_are_one_problem_with_one_id():
+    pulling, resting = waiting_pod("a", "ErrImagePull"), waiting_pod("b", "ImagePullBackOff")
+    found = [state_problems(holding(*pods), NOW) for pods in ([pulling], [resting], [pulling, resting])]
+    assert [each.pods for (each,) in found] == [1, 1, 2]
+    assert len({each.id for (each,) in found}) == 1
+
+
+def test_ids_differ_within_one_list():
+    assert len(by_id([problem("node w1"), problem("node w1"), problem("node w2"), problem("node w1", "Other")])) == 4
+
+
+def test_hosts_that_run_different_versions_are_named():
+    view = holding(made("Node", "w1", status={"nodeInfo": {"kubeletVersion": "v0.1.0"}}))
+    assert not list(version_skew(view, {"m1": "0.1.0+other.build"}))
+    (found,) = version_skew(view, {"m1": "0.2.0", "m2": "0.2.0"})
+    assert found.cause.startswith("hosts run different versions: 0.1.0 on w1; 0.2.0 on m1")
+
+
+def test_a_loaded_image_that_nothing_names_is_told_after_a_month():
+    blobs = [{"digest": f"sha256:{'a' * 64}", "sizeBytes": 7_000_000}]
+    image = made("LoadedImage", spec={"names": ["docker.io/library/web:1"], "blobs": blobs})
+    later = NOW + dt.timedelta(days=31)
+    assert not list(unused_images(holding(image), NOW))
+    for name, is_told in (("web:2", True), ("NO NAME", True), ("web:1", False), (f"web@{blobs[0]['digest']}", False)):
+        for_rollback = made("ReplicaSet", spec={"template": {"spec": {"containers": [{"name": "c", "image": name}]}}})
+        remedies = [each.remedy for each in unused_images(holding(image, for_rollback), later)]
+        assert remedies == ["orchestr8 image remove docker.io/library/web:1"] * is_told
+
+
+async def grant(api, user, namespace, *rules):
+    named = {"metadata": {"name": user}}
+    await api.made("POST", f"{RBAC}/namespaces/{namespace}/roles", {**named, "rules": rules})
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user}
+    binding = {**named, "roleRef": role, "subjects": [{"kind": "User", "name": user}]}
+    await api.made("POST", f"{RBAC}/namespaces/{namespace}/rolebindings", binding)
+
+
+async def test_each_user_gets_the_problems_of_what_he_may_read():
+    listed = [
+        problem("node w1"),
+        problem("deployment default/web", pods=2),
+        problem("deployment default/stuck"),
+        problem("secret default/tls"),
+        problem("deployment other/web", pods=1),
+    ]
+
+    async def recent():
+        return RecentStatus(NOW, {"leader": "m1", "warnings": ["text"]}, by_id(listed))
+
+    api = Api()
+    api.handler = ApiHandler(dataclasses.replace(api.deps, routes={"problems": route.answer}, recent_status_fn=recent))
+    deployments = {"apiGroups": ["apps"], "resources": ["deployments"], "verbs": ["get"]}
+    await grant(api, "ann", "default", deployments, {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]})
+    await grant(api, "bob", "default", deployments)
+
+    async def seen(query="", **how):
+        answer = await api.made("GET", f"/orchestr8/v1/problems{query}", **how)
+        return [each["hurts"] for each in answer["problems"]], answer["status"]
+
+    assert await seen() == ([each.hurts for each in listed], {"leader": "m1"})
+    assert await seen("?namespace=other") == (["deployment other/web"], {"leader": "m1"})
+    assert await seen(impersonate_user="ann") == (["deployment default/web", "deployment default/stuck"], None)
+    assert await seen(impersonate_user="bob") == (["deployment default/stuck"], None)
+    assert await seen("?namespace=other", impersonate_user="ann") == ([], None)
