@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import email
 import fnmatch
+import json
 import tarfile
 import tempfile
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
@@ -22,6 +23,7 @@ from orchestr8.release.archive import Entry
 
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
+BROWSER_LIBRARIES = "orchestr8/master/dashboard/static/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"
 # Debian's package -> (licence, the libraries taken from it). Nothing but texts of licences is taken from the last two.
@@ -115,6 +117,24 @@ def python_package(package: Path) -> Bundle:
         | {f"{LICENSES}/{name}/{Path(each).name}": Entry(content) for each, content in licenses.items()},
         [Component(name, version, f"pkg:pypi/{name}@{version}", license_, sha256(package.read_bytes()))],
     )
+
+
+def browser_libraries(own_files: Mapping[str, bytes]) -> Bundle:
+    """Return the licences of the npm packages among orchestr8's own files.
+
+    Each has a folder with its LICENSE, and a package.json that gives name, version, license and the package's sha256.
+    """
+    bundle = Bundle({}, [])
+    inside = (each.removeprefix(BROWSER_LIBRARIES) for each in own_files if each.startswith(BROWSER_LIBRARIES))
+    for name in sorted({each.partition("/")[0] for each in inside}):
+        text, described = (own_files.get(f"{BROWSER_LIBRARIES}{name}/{each}") for each in ("LICENSE", "package.json"))
+        if text is None or described is None:
+            raise BuildError(f"{BROWSER_LIBRARIES}{name} needs a LICENSE and a package.json, which a release passes on")
+        package = json.loads(described)
+        purl = f"pkg:npm/{quote(package['name'])}@{package['version']}"
+        bundle.components.append(Component(name, package["version"], purl, package["license"], package["sha256"]))
+        bundle.files[f"{LICENSES}/{name}/LICENSE"] = Entry(text)
+    return bundle
 
 
 def wheel_files(wheel: Path) -> dict[str, bytes]:

@@ -83,7 +83,7 @@ def test_the_list_of_contents_is_cyclonedx_and_each_of_them_brings_its_licence(b
         with tarfile.open(fileobj=release, mode="r:gz") as tar:
             names = [name.split("/") for name in tar.getnames()]
     licensed = {name[2] for name in names if name[:2] == ["share", "licenses"]} - {"orchestr8", "common-licenses"}
-    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "trio", "pysyncobj"}
+    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "trio", "xterm"}
     spdx = get_spdx_licensing()
     for each in components:
         assert PackageURL.from_string(each["purl"]).version == each["version"]
