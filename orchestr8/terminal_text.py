@@ -16,7 +16,7 @@ from typing import BinaryIO, TextIO
 
 _NUMBER = int.from_bytes(os.urandom(4), "big") | 1 << 32
 _MARK = f"\x1b[{_NUMBER};"
-_OWN = re.compile(rf"({re.escape(_MARK)}[0-9;]*[mGK])")
+_OWN = re.compile(rf"({re.escape(_MARK)}[0-9;]*[mGHJK])")
 _COLOURS = re.compile(r"\x1b\[([0-9;]*m)")
 # Control characters, and those that let text appear in another order than it has.
 _OBEYED = re.compile(r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
@@ -25,6 +25,7 @@ _SHOWN = 200
 _SGR = {"bold": "1", "red": "31", "green": "32", "yellow": "33", "cyan": "36"}
 
 WIPED_LINE = f"{_MARK}G{_MARK}K"  # back to the first column, and nothing is left on the line
+WIPED_SCREEN = f"{_MARK}H{_MARK}J"
 
 
 def sanitized(text: str) -> str:
@@ -35,6 +36,11 @@ def sanitized(text: str) -> str:
     parts = _OWN.split(text)  # text, one of ours, text, ...
     parts[::2] = (_OBEYED.sub(_instead, part) for part in parts[::2])
     return "".join(parts)
+
+
+def visible_length(text: str) -> int:
+    """Return the number of characters without our own colours."""
+    return len(_OWN.sub("", text))
 
 
 def styled(text: str, *styles: str) -> str:

@@ -14,6 +14,7 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener, with_stale_option
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
 from orchestr8.cli.output import format_count
+from orchestr8.cli.redraw import redraw_for_ever
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
@@ -25,15 +26,21 @@ from orchestr8.terminal_text import styled
     epilog="""\b
 Examples:
   orchestr8 status
+  orchestr8 status --watch      stays up to date, until Ctrl-C
   orchestr8 status -o json
   orchestr8 status --check      exit code 0 healthy, 11 something needs attention, 6 no quorum
 """
 )
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @click.option("--check", is_flag=True, help="Exit with 11 if something needs attention, with 6 without a quorum.")
+@click.option("-w", "--watch", is_flag=True, help="Show the state anew whenever it changes.")
 @with_cluster
-def status(cluster: Cluster, output_format: str | None, check: bool) -> None:
+def status(cluster: Cluster, output_format: str | None, check: bool, watch: bool) -> None:
     """Show masters, nodes and everything that needs attention."""
+    if watch and (check or output_format):
+        raise click.UsageError("--watch is for people and never ends: leave out --check and -o, or --watch")
+    if watch:
+        redraw_for_ever(lambda: _show_newest(cluster))
     with output.ProgressLine() as progress:
         progress.update(f"asking {cluster.api.server}")
         try:
@@ -50,6 +57,14 @@ def status(cluster: Cluster, output_format: str | None, check: bool) -> None:
         raise SystemExit(UNREACHABLE)
     if check and (answer.get("warnings") or answer.get("alarms")):
         raise SystemExit(CHECK_FAILED)
+
+
+def _show_newest(cluster: Cluster) -> None:
+    """Show the status, or that there is none: an old one would pass for the present."""
+    try:
+        _show(cluster.api.get("/orchestr8/v1/status"))
+    except Unavailable as error:
+        click.echo(f"Cluster {styled('not reached', 'red')}: {error.message}")
 
 
 def _usage_cell(node: dict[str, Any], name: str, write: Callable[[int], str]) -> str:

@@ -1,0 +1,46 @@
+"""`status --watch` shows each change, outlives its masters, and draws in place on a terminal."""
+
+import pytest
+
+from orchestr8.cli import redraw
+from tests.unit.cli import api_server
+from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
+
+STATUS = ("GET", "/orchestr8/v1/status")
+WELL = {"quorum": True, "leader": "m1", "term": 1, "revision": 7}
+
+
+def answer_in_turn(api, monkeypatch, *answers):
+    """Let each pause lead to the next answer, and the last one to Ctrl-C."""
+    waiting = list(answers)
+
+    def step(_seconds=0):
+        if not waiting:
+            raise KeyboardInterrupt
+        api.canned[STATUS] = waiting.pop(0)
+
+    step()
+    monkeypatch.setattr(redraw, "time", type("Pauses", (), {"sleep": step}))
+
+
+def test_a_pipe_gets_each_change_once_and_is_told_when_nobody_answers(cli, monkeypatch):
+    gone = (503, api_server.status(503, "ServiceUnavailable", "m1 is starting"))
+    answer_in_turn(cli.api, monkeypatch, (200, WELL), (200, WELL), gone, (200, {**WELL, "warnings": ["w1 is silent"]}))
+    lines = cli("status --watch").stdout.splitlines()
+    assert [line.partition(":")[0] for line in lines if line.startswith(("Cluster", "warning"))] == [
+        "Cluster healthy",
+        "Cluster not reached",
+        "Cluster working",
+        "warning",
+    ]
+    assert cli("status --watch --check").exit_code == 2
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
+def test_a_terminal_is_wiped_for_each_picture_and_keeps_its_first_line(hostile, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("LINES", "20")
+    monkeypatch.setenv("COLUMNS", "200")
+    answer_in_turn(hostile, monkeypatch, (200, WELL), (200, {**WELL, "warnings": 50 * ["w1 is silent"]}))
+    before, _, last = typed("status -w", monkeypatch).split("\x1b[H\x1b[J")
+    assert before == "" and last.startswith("Cluster \x1b[33mworking")
+    assert "more lines in a larger window" in last and "\x1b[2J" not in last
