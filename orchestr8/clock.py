@@ -32,6 +32,10 @@ class Clock:
             return dt.datetime.fromtimestamp(time.time(), dt.UTC)
         return dt.datetime.fromtimestamp(self._epoch_seconds + trio.current_time(), dt.UTC)
 
+    def unix_millis(self) -> int:
+        """Return the wall time in milliseconds since 1970."""
+        return int(1000 * (time.time() if self._epoch_seconds is None else self._epoch_seconds + trio.current_time()))
+
 
 def to_seconds(moment: dt.datetime) -> dt.datetime:
     """Cut a time to whole seconds: Kubernetes' ``Time`` has no fraction, ``MicroTime`` keeps it."""

@@ -19,6 +19,7 @@ from random import Random
 import structlog
 import trio
 
+from orchestr8.clock import Clock
 from orchestr8.errors import ConfigError, CorruptState, Orchestr8Error
 from orchestr8.raft import peer_sender, proposer, snapshots
 from orchestr8.raft.core.replica import Replica
@@ -45,14 +46,19 @@ _log = structlog.get_logger("orchestr8.raft")
 
 @asynccontextmanager
 async def open_store(
-    settings: RaftSettings, network: Network, disk: Disk, random: Random, service: RpcService
+    settings: RaftSettings,
+    network: Network,
+    disk: Disk,
+    random: Random,
+    service: RpcService,
+    clock: Clock | None = None,
 ) -> AsyncIterator[ReplicatedStore]:
     """Open one master's share of the store for the length of the block.
 
     The methods that other masters call are added to ``service``: serve that at this master's address. Raise
     CorruptState when the files in ``disk`` are unreliable and nobody else has a copy, ConfigError when they belong to
     another master or the settings do not name this one. The block itself may end with StartAnew (see rejoin.lives), or
-    with whatever ends the replica, such as a broken invariant.
+    with whatever ends the replica, such as a broken invariant. With a ``clock``, transactions carry their time.
     """
     me = settings.node_id
     if me not in settings.members:
@@ -75,7 +81,7 @@ async def open_store(
     transport = PeerTransport(me, settings.members, network, driver, replica, random)
     driver.send, driver.flush = transport.send, transport.flush
     driver.send_snapshot = snapshots.SnapshotSender(driver.snapshots, transport, driver.wake).start
-    store = ReplicatedStore(settings, driver, transport)
+    store = ReplicatedStore(settings, driver, transport, clock)
     service.include(
         RpcService(
             methods={

@@ -16,6 +16,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.clock import Clock
 from orchestr8.errors import (
     DeadlineExceeded,
     NotFound,
@@ -54,8 +55,11 @@ _TRANSFER_POLL_SECONDS = 0.005
 class ReplicatedStore:
     """Give access to the store that ``open_store`` has opened."""
 
-    def __init__(self, settings: RaftSettings, driver: Driver, transport: transport.PeerTransport) -> None:
+    def __init__(
+        self, settings: RaftSettings, driver: Driver, transport: transport.PeerTransport, clock: Clock | None
+    ) -> None:
         self._settings = settings
+        self._clock = clock
         self._driver = driver
         self._transport = transport
         self.auditor = audit.StateAuditor(settings.node_id, driver, transport)
@@ -93,6 +97,8 @@ class ReplicatedStore:
         limits.PROPOSALS_IN_FLIGHT are under way, Unavailable when nothing happened by the deadline, and OutcomeUnknown
         when it may have. Without a request id nothing is tried twice.
         """
+        if self._clock is not None and isinstance(txn, Txn):
+            txn = msgspec.structs.replace(txn, unix_millis=self._clock.unix_millis())
         command, limit = encode_command(txn), callers_limit()
         self.proposer.take_slots(1)
         try:

@@ -57,13 +57,17 @@ class Txn(msgspec.Struct, frozen=True, array_like=True, tag="txn"):
     """Make all writes if all compares hold, else none.
 
     ``request_id`` is unique per intent and stays the same in a retry; "" is never remembered. ``claim`` is 0 for
-    everything but leader-only work.
+    everything but leader-only work. ``author`` is the user who asked for it, "" for the cluster's own work, and
+    ``unix_millis`` the time of the master that proposed it. These two never touch the state, so that masters of older
+    versions, which skip what follows ``claim``, stay in step.
     """
 
     request_id: str
     compares: tuple[Compare, ...]
     writes: tuple[Put | Delete, ...]
     claim: int = 0
+    author: str = ""
+    unix_millis: int = 0
 
 
 class LeaderClaim(msgspec.Struct, frozen=True, array_like=True, tag="claim"):

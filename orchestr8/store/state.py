@@ -159,7 +159,7 @@ class State:
         for compare in txn.compares:
             self._check(compare)
         for key, stored in self._prepare(txn.writes):
-            self._write(key, stored)
+            self._write(key, stored, txn)
         return Result(self.revision)
 
     def _check(self, compare: Compare) -> None:
@@ -213,13 +213,13 @@ class State:
         except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
             raise Invalid(f"{self._describe(put.key)}: {error}") from error
 
-    def _write(self, key: Key, stored: StoredObject | None) -> None:
+    def _write(self, key: Key, stored: StoredObject | None, txn: Txn) -> None:
         self.revision += 1
         before = self._index.delete(key) if stored is None else self._index.put(stored)
         for each, sign in ((before, -1), (stored, 1)):
             if each is not None:
                 self._fingerprint_sum = snapshot.add_fingerprint(self._fingerprint_sum, each, sign)
-        self._history.append(Change(self.revision, key, before, stored))
+        self._history.append(Change(self.revision, key, before, stored, txn.author, txn.unix_millis))
 
     def _describe(self, key: Key) -> str:
         """Name an object in a message.

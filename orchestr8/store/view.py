@@ -33,12 +33,17 @@ from orchestr8.store.stored import StoredObject
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):
-    """Hold one write. ``before`` is None for a created object, ``after`` for one that was deleted at ``revision``."""
+    """Hold one write. ``before`` is None for a created object, ``after`` for one that was deleted at ``revision``.
+
+    ``author`` and ``unix_millis`` are those of its transaction.
+    """
 
     revision: int
     key: Key
     before: StoredObject | None
     after: StoredObject | None
+    author: str = ""
+    unix_millis: int = 0
 
 
 class ChangeHistory:
@@ -177,6 +182,15 @@ class View:
         ``make`` may read no other kinds.
         """
         return self._index.derived(kinds, make, self)
+
+    @property
+    def oldest_revision(self) -> int:
+        """Return the first revision that ``at`` and ``changes_since`` still reach."""
+        return self._history.oldest
+
+    def changes_since(self, revision: int, at_most: int) -> builtins.list[Change]:
+        """Return the first changes after ``revision``, oldest first. Raise Expired."""
+        return self._history.since(revision, at_most)
 
     def at(self, revision: int) -> View:
         """Return the state as it was at ``revision``. Raise Expired when the history does not reach back that far."""

@@ -376,3 +376,19 @@ def test_the_level_is_raised_for_good_and_travels_with_the_state() -> None:
     assert not written.error and state.level == kinds.LEVEL == state.view().level
     loaded = State.load(state.dump())
     assert (loaded.level, loaded.digest()) == (state.level, state.digest())
+
+
+def test_author_and_time_reach_the_changes_and_leave_the_state_as_older_masters_have_it() -> None:
+    class FirstTxn(msgspec.Struct, array_like=True, tag="txn"):
+        request_id: str
+        compares: tuple[Compare, ...]
+        writes: tuple[Put | Delete, ...]
+        claim: int = 0
+
+    entry = encode_batch([Txn("r", (), (put(pod("a")),), author="ann", unix_millis=1_700_000_000_000)])
+    ours, older = State(), State()
+    ours.apply(entry)
+    older.apply(msgspec.msgpack.encode(msgspec.msgpack.decode(entry, type=list[FirstTxn])))
+    assert ours.digest() == older.digest()
+    assert [(each.author, each.unix_millis) for each in ours.since(0)] == [("ann", 1_700_000_000_000)]
+    assert [(each.author, each.unix_millis) for each in older.since(0)] == [("", 0)]

@@ -62,7 +62,7 @@ async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Res
         raise_invalid(target, target.name, causes)
         return decided
 
-    written = await writes.update(deps, target, change, dry_run=options.dry_run)
+    written = await writes.update(deps, target, change, author=request.identity.user, dry_run=options.dry_run)
     return Response(body=written.json)
 
 

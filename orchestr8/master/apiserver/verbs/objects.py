@@ -141,7 +141,7 @@ class ObjectHandler:
             admission_warnings.update(admitted.warnings)
             return admitted.obj  # type: ignore[no-any-return]
 
-        written = await writes.create(self._deps, target, admit, dry_run=options.dry_run)
+        written = await writes.create(self._deps, target, admit, author=request.identity.user, dry_run=options.dry_run)
         return Response(201, written.json, headers=warning_headers(sorted({*warnings, *admission_warnings})))
 
     async def update(self, target: ResourceTarget, request: Request) -> Response:
@@ -250,7 +250,7 @@ class ObjectHandler:
                 return ChargedWrite(REMOVED, partial(spend, old))
             return old if outcome.obj == old else ChargedWrite(outcome.obj, partial(spend, old))
 
-        written = await writes.update(self._deps, target, decide, dry_run=dry_run)
+        written = await writes.update(self._deps, target, decide, author=identity.user, dry_run=dry_run)
         return Written(replaced[-1], written.json, gone=True) if replaced else written
 
     async def delete_collection(self, target: ResourceTarget, request: Request) -> Response:
@@ -307,7 +307,7 @@ class ObjectHandler:
             force = request.query.flag("force")
             return await managed_fields.resolve_other_versions(self._deps, target, old, new, writer, force)  # type: ignore[no-any-return]
 
-        written = await writes.update(self._deps, target, decide, dry_run=options.dry_run)
+        written = await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
         # The client that removes the last finalizer must see the object without it: otherwise it cleans up again.
         body = await writes.encode_object(deleted[-1]) if written.gone else written.json
         return Response(body=body, headers=warning_headers(sorted({*warnings, *admission_warnings})))

@@ -88,7 +88,7 @@ class SubresourceHandler:
                 changed = with_metadata(changed, generation=(old.metadata.generation or 0) + 1)
             return managed_fields.with_scaler(target, old, changed, _replicas_config(target, replicas), writer, force)  # type: ignore[no-any-return]
 
-        written = await writes.update(self._deps, target, decide, dry_run=options.dry_run)
+        written = await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
         return Response(body=codec.encode(_scale(target, written.obj)), headers=warning_headers(warnings))
 
     async def bind(self, target: ResourceTarget, request: Request) -> Response:
@@ -113,7 +113,7 @@ class SubresourceHandler:
                 raise Conflict(f"pod {target.name} is already assigned to node {pod.spec.node_name}")
             return _bound(pod, node, now)
 
-        await writes.update(self._deps, target, decide, dry_run=options.dry_run)
+        await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
         return success_response(code=201)
 
     async def evict(self, target: ResourceTarget, request: Request) -> Response:

@@ -32,6 +32,7 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 _ATTEMPTS = 8
+_AUTHOR_CHARS = 256  # an impersonated name may be as long as a header
 _FINAL = (BadRequest, HttpError)  # a newer state would not help; a webhook that has refused is not asked again
 
 
@@ -81,7 +82,7 @@ async def find_stored(deps: ApiDeps, target: ResourceTarget, *, stale: bool = Fa
 
 
 async def create(
-    deps: ApiDeps, target: ResourceTarget, admit: Callable[[View], Any | Awaitable[Any]], *, dry_run: bool
+    deps: ApiDeps, target: ResourceTarget, admit: Callable[[View], Any | Awaitable[Any]], *, author: str, dry_run: bool
 ) -> Written:
     """Store the object that ``admit(view)`` returns; admit it again when the namespace changed or the name is taken.
 
@@ -114,7 +115,7 @@ async def create(
             compares = (Compare(key, ABSENT), *(Compare(each.key, each.revision) for each in namespace))
             # A new quota or LimitRange also rewrites its namespace: so a write on an older state, without it, fails.
             touched = [Put(each.key, each.json) for each in namespace if key.kind in quota_enforcement.LIMIT_KINDS]
-            result = await _propose(deps, target, charge if charged else None, compares, *touched, write)
+            result = await _propose(deps, target, author, charge if charged else None, compares, *touched, write)
         except AlreadyExists:
             if is_last or not _is_generated(obj):
                 raise name_taken from None
@@ -127,7 +128,7 @@ async def create(
     raise AssertionError("the last attempt answers or raises")
 
 
-async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, dry_run: bool = False) -> Written:
+async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, author: str, dry_run: bool) -> Written:
     """Store what ``decide(old, view)`` returns: the new object, the same one for no change, or REMOVED.
 
     Raises NotFound, what ``decide`` raises on the newest state, and Conflict when other writes are always faster.
@@ -163,7 +164,7 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
         else:
             write = Delete(stored.key) if to_store is None else Put(stored.key, await encode_object(to_store))
             try:
-                result = await _propose(deps, target, charge, (Compare(stored.key, stored.revision),), write)
+                result = await _propose(deps, target, author, charge, (Compare(stored.key, stored.revision),), write)
                 if isinstance(new, Removed):
                     return Written(old, current.json, gone=True)
                 return _written(deps, target.kind, stored.key, new, result.revision)
@@ -224,7 +225,12 @@ def _charged_objects(
 
 
 async def _propose(
-    deps: ApiDeps, target: ResourceTarget, charge: Charges | None, compares: tuple[Compare, ...], *writes: Put | Delete
+    deps: ApiDeps,
+    target: ResourceTarget,
+    author: str,
+    charge: Charges | None,
+    compares: tuple[Compare, ...],
+    *writes: Put | Delete,
 ) -> Result:
     """Propose the writes together with what they are charged to; ``charge`` is None when there is nothing.
 
@@ -232,21 +238,21 @@ async def _propose(
     other. Nothing slow may run while the lock is held. Raises Conflict.
     """
     if charge is None:
-        return await deps.store.propose(_txn(deps, compares, *writes))
+        return await deps.store.propose(_txn(deps, author, compares, *writes))
     async with deps.quota_locks.setdefault(target.namespace, trio.Lock()):
         try:
             charged = charge(deps.store.view())
         except (Forbidden, TooManyRequests) as error:  # the caller raises it again on the newest state
             raise Conflict(str(error)) from error
         compares += tuple(map(unchanged, charged))
-        result = await deps.store.propose(_txn(deps, compares, *map(put, charged), *writes))
+        result = await deps.store.propose(_txn(deps, author, compares, *map(put, charged), *writes))
         if deps.store.revision < result.revision:
             await deps.store.read_barrier()
         return result
 
 
-def _txn(deps: ApiDeps, compares: tuple[Compare, ...], *writes: Put | Delete) -> Txn:
-    return Txn(request_id=deps.names.uid(), compares=compares, writes=writes)
+def _txn(deps: ApiDeps, author: str, compares: tuple[Compare, ...], *writes: Put | Delete) -> Txn:
+    return Txn(request_id=deps.names.uid(), compares=compares, writes=writes, author=author[:_AUTHOR_CHARS])
 
 
 def _written(deps: ApiDeps, kind: Kind, key: Key, obj: Any, revision: int) -> Written:
