@@ -28,6 +28,20 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 # Labels and annotations of other objects
 POD_TEMPLATE_HASH = "pod-template-hash"
 DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
+REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
+DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
+MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
+# Annotations that pass neither from a Deployment to its ReplicaSet, nor back in a rollback
+NOT_OF_A_REVISION = frozenset(
+    {
+        "kubectl.kubernetes.io/last-applied-configuration",
+        "deprecated.deployment.rollback.to",
+        DEPLOYMENT_REVISION,
+        REVISION_HISTORY,
+        DESIRED_REPLICAS,
+        MAX_REPLICAS,
+    }
+)
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 DNS_ALIASES = "orchestr8.io/dns-aliases"  # of a Service: more names in its namespace, separated by commas

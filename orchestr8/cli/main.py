@@ -40,6 +40,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "scale": ("scale", "Set the number of replicas"),
         "autoscale": ("scale", "Let the load decide on the number of replicas"),
         "rollout": ("rollout", "Follow, undo, restart or pause a roll-out"),
+        "rollback": ("rollback", "Return to an earlier revision, chosen from a list"),
         "label": ("label", "Set and remove labels"),
         "annotate": ("label", "Set and remove annotations"),
         "patch": ("edit", "Change some fields of objects"),

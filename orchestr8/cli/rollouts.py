@@ -1,18 +1,17 @@
 """Tell how far the roll-out of a workload is, what holds it up, and which revisions it has.
 
-The rules are those of ``kubectl rollout status``. The revisions of a Deployment are its ReplicaSets, those of a
-StatefulSet and a DaemonSet their ControllerRevisions.
+The rules are those of ``kubectl rollout status``.
 """
 
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
 from orchestr8.api.status import document_is_ready
-from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, POD_TEMPLATE_HASH
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, POD_TEMPLATE_HASH
+from orchestr8.api.workloads.revision_list import Revision, is_owned_by, revisions_among, revisions_resource
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import with_query
@@ -24,20 +23,6 @@ Document = dict[str, Any]
 _LOOK_SECONDS = 2.0
 _SURE_SECONDS = 15.0  # by then the node has tried again
 _PODS_LOOKED_UP = 3  # of many pods that do not run, only these are looked up
-
-
-@dataclass(frozen=True)
-class Revision:
-    """Hold one revision of a workload. ``is_current`` marks the one that it asks for now."""
-
-    number: int
-    template: Document
-    change_cause: str | None
-    is_current: bool
-
-    @property
-    def images(self) -> str:
-        return ",".join(container.get("image", "") for container in self.template["spec"]["containers"])
 
 
 def rollout_progress(workload: Document) -> tuple[bool, str]:
@@ -117,49 +102,11 @@ def _of_daemon_set(daemon_set: Document) -> tuple[bool, str]:
 
 def revisions_of(cluster: Cluster, workload: Document) -> dict[int, Revision]:
     """Return the workload's own revisions by their numbers."""
-    of_sets = workload["kind"] != "Deployment"
     labels = workload["spec"]["selector"].get("matchLabels") or {}
     selector = ",".join(f"{key}={value}" for key, value in labels.items())
-    resource = cluster.find("controllerrevisions" if of_sets else "replicasets")
+    resource = cluster.find(revisions_resource(workload["kind"]))
     path = with_query(resource.path(workload["metadata"]["namespace"]), {"labelSelector": selector})
-    uid = workload["metadata"]["uid"]
-    owned = [each for each in cluster.api.get(path).get("items") or () if uid in _owners(each)]
-    if of_sets:
-        newest = max((int(each["revision"]) for each in owned), default=0)
-        revisions = [_of_controller_revision(each, newest) for each in owned]
-    else:
-        revisions = [revision for each in owned if (revision := _of_replica_set(workload, each)) is not None]
-    return {revision.number: revision for revision in revisions}
-
-
-def _owners(document: Document) -> list[str]:
-    return [owner["uid"] for owner in document["metadata"].get("ownerReferences") or ()]
-
-
-def _of_replica_set(deployment: Document, replica_set: Document) -> Revision | None:
-    """Return the revision of a ReplicaSet, whose template loses the label that tells its pods from others."""
-    number = _annotations(replica_set).get(DEPLOYMENT_REVISION)
-    if not number:
-        return None
-    template = dict(replica_set["spec"]["template"])
-    metadata = dict(template.get("metadata") or {})
-    metadata["labels"] = {
-        key: value for key, value in (metadata.get("labels") or {}).items() if key != POD_TEMPLATE_HASH
-    }
-    is_current = number == _annotations(deployment).get(DEPLOYMENT_REVISION)
-    cause = _annotations(replica_set).get(CHANGE_CAUSE)
-    return Revision(int(number), {**template, "metadata": metadata}, cause, is_current)
-
-
-def _of_controller_revision(revision: Document, newest: int) -> Revision:
-    """Return the revision of a ControllerRevision. One that is used again has got the newest number."""
-    template = {key: value for key, value in revision["data"]["spec"]["template"].items() if key != "$patch"}
-    number = int(revision["revision"])
-    return Revision(number, template, _annotations(revision).get(CHANGE_CAUSE), number == newest)
-
-
-def _annotations(document: Document) -> dict[str, str]:
-    return document["metadata"].get("annotations") or {}
+    return revisions_among(workload, cluster.api.get(path).get("items") or ())
 
 
 def job_progress(job: Document) -> tuple[bool, str]:
@@ -244,7 +191,7 @@ class PodProblemFinder:
             if kind == "DaemonSet":
                 key, plural = "controller-revision-hash", "controllerrevisions"
             candidates = self._cluster.list(self._cluster.find(plural), metadata["namespace"])
-            owned = [each for each in candidates if metadata["uid"] in _owners(each)]
+            owned = [each for each in candidates if is_owned_by(each, metadata["uid"])]
             if owned:
                 labels[key] = (max(owned, key=_number)["metadata"].get("labels") or {}).get(key, "")
         return ",".join(f"{key}={value}" for key, value in labels.items() if value)

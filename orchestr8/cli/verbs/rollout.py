@@ -9,11 +9,12 @@ from typing import Any
 
 import click
 
+from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.http import JSON_PATCH, STRATEGIC
-from orchestr8.cli.rollouts import KINDS, PodProblemFinder, Revision, revisions_of, rollout_progress
+from orchestr8.cli.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
 from orchestr8.cli.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
@@ -44,7 +45,7 @@ def rollout() -> None:
 def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, timeout: str, watch: bool) -> None:
     """Wait until a roll-out is complete."""
     wait_seconds = duration_seconds(timeout)
-    for item in _workloads(cluster, what, selection):
+    for item in selected_workloads(cluster, what, selection):
         if watch:
             wait_rolled_out(cluster, item, item.namespace, wait_seconds)
         else:
@@ -58,13 +59,13 @@ def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions,
 @with_cluster
 def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, revision: int | None) -> None:
     """List the revisions of a workload."""
-    for item in _workloads(cluster, what, selection):
+    for item in selected_workloads(cluster, what, selection):
         revisions = revisions_of(cluster, cluster.get(item))
         if revision is not None:
-            output.show_yaml(_revision_by_number(item, revisions, revision).template)
+            output.show_yaml(revision_by_number(item.text, revisions, revision).template)
             continue
         table = output.TextTable(["Revision", "Images", "Change-Cause"])
-        table.show([number, each.images, each.change_cause] for number, each in sorted(revisions.items()))
+        table.show([number, ",".join(each.images), each.change_cause] for number, each in sorted(revisions.items()))
 
 
 @rollout.command()
@@ -76,19 +77,8 @@ def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions
 @with_cluster
 def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, to_revision: int) -> None:
     """Return to an earlier revision."""
-    for item in _workloads(cluster, what, selection):
-        workload = cluster.get(item)
-        if workload["spec"].get("paused"):
-            raise BadRequest(f"{item.text} is paused: orchestr8 rollout resume {item.text}")
-        revisions = revisions_of(cluster, workload)
-        earlier = [number for number, each in revisions.items() if not each.is_current]
-        if not to_revision and not earlier:
-            raise NotFound(f"{item.text} has no earlier revision")
-        number = to_revision or max(earlier)
-        template = _revision_by_number(item, revisions, number).template
-        steps = [{"op": "replace", "path": "/spec/template", "value": template}]
-        cluster.api.request("PATCH", cluster.path(item), steps, content_type=JSON_PATCH)
-        click.echo(f"{item.text} rolled back to revision {number}")
+    for item in selected_workloads(cluster, what, selection):
+        return_to(cluster, item, to_revision)
 
 
 @rollout.command()
@@ -118,6 +108,22 @@ def pause(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) 
 def resume(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
     """Resume a paused roll-out."""
     _patch(cluster, what, selection, {"spec": {"paused": None}}, "resumed", ("Deployment",))
+
+
+def return_to(cluster: Cluster, item: ResourceRef, number: int) -> None:
+    """Give the workload the template of a revision, with 0 that of the previous one. Raises NotFound and BadRequest."""
+    workload = cluster.get(item)
+    if workload["spec"].get("paused"):
+        raise BadRequest(f"{item.text} is paused: orchestr8 rollout resume {item.text}")
+    revisions = revisions_of(cluster, workload)
+    earlier = [each.number for each in revisions.values() if not each.is_current]
+    if not number and not earlier:
+        raise NotFound(f"{item.text} has no earlier revision")
+    revision = revision_by_number(item.text, revisions, number or max(earlier))
+    patch_type, patch = rollback_patch(workload, revision)
+    content_type = JSON_PATCH if patch_type == "json" else STRATEGIC
+    cluster.api.request("PATCH", cluster.path(item), patch, content_type=content_type)
+    click.echo(f"{item.text} rolled back to revision {revision.number}")
 
 
 def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_seconds: float) -> None:
@@ -154,7 +160,7 @@ def _explained(failure: Failure, problem: dict[str, Any] | None) -> Failure:
     return Failure(message, problem["remedy"], failure.exit_code)
 
 
-def _workloads(
+def selected_workloads(
     cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, kinds: tuple[str, ...] = KINDS
 ) -> list[ResourceRef]:
     """Return references to the selected workloads, to all of a kind if only that is given.
@@ -202,13 +208,6 @@ def _patch(
     verb: str,
     kinds: tuple[str, ...] = KINDS,
 ) -> None:
-    for item in _workloads(cluster, what, selection, kinds):
+    for item in selected_workloads(cluster, what, selection, kinds):
         cluster.api.request("PATCH", cluster.path(item), change, content_type=STRATEGIC)
         click.echo(f"{item.text} {verb}")
-
-
-def _revision_by_number(item: ResourceRef, revisions: dict[int, Revision], number: int) -> Revision:
-    if number not in revisions:
-        available = ", ".join(map(str, sorted(revisions))) or "none"
-        raise NotFound(f"{item.text} has no revision {number}; there are: {available}")
-    return revisions[number]

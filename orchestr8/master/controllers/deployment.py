@@ -15,7 +15,7 @@ import msgspec
 from orchestr8.api import selectors
 from orchestr8.api.meta import annotation_number, controller_of, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, DESIRED_REPLICAS, MAX_REPLICAS
 from orchestr8.api.workloads.replicas import Deployment, DeploymentStatus, ReplicaSet
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment, deployment_status, revisions, rollout
@@ -142,7 +142,7 @@ class _Step:
 
     def _was_resized(self, owned: Sequence[ReplicaSet]) -> bool:
         """Return whether a ReplicaSet with pods was sized for another total than the Deployment asks for now."""
-        totals = (annotation_number(each, revisions.DESIRED_REPLICAS) for each in owned if each.spec.replicas)
+        totals = (annotation_number(each, DESIRED_REPLICAS) for each in owned if each.spec.replicas)
         return any(total is not None and total != self._wanted for total in totals)
 
     def _resize(self, current: ReplicaSet | None, old: Sequence[ReplicaSet], sizes: dict[str, int]) -> None:
@@ -158,14 +158,12 @@ class _Step:
             sizes.update({each.metadata.name: 0 for each in old})
             sizes[current.metadata.name] = self._wanted
             return
-        totals = [
-            annotation_number(each, revisions.MAX_REPLICAS) or self._deployment.status.replicas or 1 for each in active
-        ]
+        totals = [annotation_number(each, MAX_REPLICAS) or self._deployment.status.replicas or 1 for each in active]
         shares = rollout.proportional(self._bound, [each.spec.replicas or 0 for each in active], totals)
         sizes.update({each.metadata.name: share for each, share in zip(active, shares, strict=True)})
 
     def _is_saturated(self, current: ReplicaSet) -> bool:
-        desired = annotation_number(current, revisions.DESIRED_REPLICAS)
+        desired = annotation_number(current, DESIRED_REPLICAS)
         size = current.spec.replicas or 0
         return size == desired and (current.status.available_replicas or 0) == size
 

@@ -16,10 +16,16 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from orchestr8.api import canonical, codec
-from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.meta import LabelSelector, ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
-from orchestr8.api.well_known import DEPLOYMENT_REVISION, POD_TEMPLATE_HASH
+from orchestr8.api.well_known import (
+    DEPLOYMENT_REVISION,
+    DESIRED_REPLICAS,
+    MAX_REPLICAS,
+    NOT_OF_A_REVISION,
+    POD_TEMPLATE_HASH,
+    REVISION_HISTORY,
+)
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet, ReplicaSetSpec
 from orchestr8.api.workloads.stateful import ControllerRevision, StatefulSet
@@ -27,19 +33,6 @@ from orchestr8.master.controllers.object_state import is_controlled_by
 from orchestr8.store.plan import Create, Remove, Update, Write
 from orchestr8.store.view import View
 
-REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
-DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
-MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
-_NOT_COPIED = frozenset(
-    {
-        LAST_APPLIED,
-        "deprecated.deployment.rollback.to",
-        DEPLOYMENT_REVISION,
-        REVISION_HISTORY,
-        DESIRED_REPLICAS,
-        MAX_REPLICAS,
-    }
-)
 _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _HASH_CHARS = 10
 _REVISION_HISTORY_CHARS = 2_000
@@ -115,8 +108,10 @@ def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_
     """Return the set with the Deployment's annotations, the revision number (older ones kept as history) and the
     totals."""
     old = replica_set.metadata.annotations
-    annotations = {name: text for name, text in old.items() if name in _NOT_COPIED}
-    annotations |= {name: text for name, text in deployment.metadata.annotations.items() if name not in _NOT_COPIED}
+    annotations = {name: text for name, text in old.items() if name in NOT_OF_A_REVISION}
+    annotations |= {
+        name: text for name, text in deployment.metadata.annotations.items() if name not in NOT_OF_A_REVISION
+    }
     before = revision_number(replica_set)
     if before < number:
         annotations[DEPLOYMENT_REVISION] = str(number)

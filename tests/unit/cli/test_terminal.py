@@ -57,6 +57,7 @@ LINES = {
     "scale": "scale deploy/web --replicas 2",
     "autoscale": "autoscale deploy/web --max 2",
     "rollout": "rollout history deploy/web",
+    "rollback": "rollback deploy/web",
     "logs": "logs web",
     "exec": "exec web -- true",
     "attach": "attach web",

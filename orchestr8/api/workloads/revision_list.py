@@ -1,0 +1,112 @@
+"""Read the revisions of a workload, and make the patch that goes back to one, as ``kubectl rollout undo`` does. Pure.
+
+The revisions of a Deployment are its ReplicaSets, those of a StatefulSet and a DaemonSet their ControllerRevisions.
+Everything is plain JSON, because the command line reads it too and does not load the kinds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, NOT_OF_A_REVISION, POD_TEMPLATE_HASH
+from orchestr8.errors import NotFound
+
+Document = dict[str, Any]
+_NUMBER_DIGITS = 19
+
+
+@dataclass(frozen=True)
+class Revision:
+    """Hold one revision of a workload. ``is_current`` marks the one that it asks for now."""
+
+    number: int
+    template: Document
+    metadata: Document
+    is_current: bool
+
+    @property
+    def images(self) -> list[str]:
+        return [container.get("image", "") for container in self.template["spec"]["containers"]]
+
+    @property
+    def change_cause(self) -> str | None:
+        return _annotations(self.metadata).get(CHANGE_CAUSE)
+
+
+def revisions_resource(kind: str) -> str:
+    return "replicasets" if kind == "Deployment" else "controllerrevisions"
+
+
+def is_owned_by(document: Document, uid: str) -> bool:
+    return any(owner["uid"] == uid for owner in document["metadata"].get("ownerReferences") or ())
+
+
+def revisions_among(workload: Document, candidates: Iterable[Document]) -> dict[int, Revision]:
+    """Return the workload's own revisions by their numbers. ``candidates`` are of ``revisions_resource``."""
+    owned = [each for each in candidates if is_owned_by(each, workload["metadata"]["uid"])]
+    if workload["kind"] == "Deployment":
+        revisions = [_of_replica_set(workload, each) for each in owned]
+    else:
+        newest = max((int(each["revision"]) for each in owned), default=0)
+        revisions = [_of_controller_revision(each, newest) for each in owned]
+    return {revision.number: revision for revision in revisions if revision is not None}
+
+
+def revision_by_number(name: str, revisions: dict[int, Revision], number: int) -> Revision:
+    """Return one revision of the workload ``name``. Raises NotFound."""
+    if number not in revisions:
+        available = ", ".join(map(str, sorted(revisions))) or "none"
+        raise NotFound(f"{name} has no revision {number}; there are: {available}")
+    return revisions[number]
+
+
+def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:
+    """Return the kind of patch, ``json`` or ``strategic``, and the patch.
+
+    A Deployment gets the revision's annotations back too, or the cause of the bad change would describe the good one.
+    """
+    if workload["kind"] != "Deployment":
+        return "strategic", {"spec": {"template": {**revision.template, "$patch": "replace"}}}
+    annotations = {
+        **{name: text for name, text in _annotations(workload["metadata"]).items() if name in NOT_OF_A_REVISION},
+        **{name: text for name, text in _annotations(revision.metadata).items() if name not in NOT_OF_A_REVISION},
+    }
+    return "json", [
+        {"op": "replace", "path": "/spec/template", "value": revision.template},
+        {"op": "add", "path": "/metadata/annotations", "value": annotations},
+    ]
+
+
+def _of_replica_set(deployment: Document, replica_set: Document) -> Revision | None:
+    """Return the revision of a ReplicaSet, whose template loses the label that tells its pods from others."""
+    number = _annotations(replica_set["metadata"]).get(DEPLOYMENT_REVISION, "")
+    if not number.isdecimal() or len(number) > _NUMBER_DIGITS:
+        return None
+    template = replica_set["spec"]["template"]
+    metadata = dict(template.get("metadata") or {})
+    metadata["labels"] = {
+        key: value for key, value in (metadata.get("labels") or {}).items() if key != POD_TEMPLATE_HASH
+    }
+    is_current = number == _annotations(deployment["metadata"]).get(DEPLOYMENT_REVISION)
+    return Revision(int(number), {**template, "metadata": metadata}, replica_set["metadata"], is_current)
+
+
+def _of_controller_revision(revision: Document, newest: int) -> Revision | None:
+    """Return the revision of a ControllerRevision. One that is used again has got the newest number.
+
+    Nothing validates its data, so it may hold no template.
+    """
+    match revision.get("data"):
+        case {"spec": {"template": {"spec": {"containers": [*containers]}} as stored}} if all(
+            isinstance(each, dict) for each in containers
+        ):
+            template = {key: value for key, value in stored.items() if key != "$patch"}
+            number = int(revision["revision"])
+            return Revision(number, template, revision["metadata"], number == newest)
+    return None
+
+
+def _annotations(metadata: Document) -> dict[str, str]:
+    return metadata.get("annotations") or {}

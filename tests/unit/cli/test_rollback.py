@@ -1,0 +1,69 @@
+"""`rollback` leaves what `kubectl rollout undo` leaves, and changes nothing that the user has not picked."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION
+from orchestr8.cli.verbs import rollback
+from tests.unit.cli.kubectl_comparison import both, left_by
+from tests.unit.master.apiserver import samples
+
+APPS = "/apis/apps/v1/namespaces/default"
+
+
+async def with_revisions(api, kind, *images):
+    """Make the workload web with the last image, and a revision for each, as its controller does."""
+    for number, image in reversed(list(enumerate(images, 1))):
+        document = samples.deployment()
+        document["spec"]["template"]["spec"]["containers"][0]["image"] = image
+        notes = {DEPLOYMENT_REVISION: str(number), CHANGE_CAUSE: f"to {image}"}
+        if number == len(images):
+            spec = {key: value for key, value in document["spec"].items() if key != "replicas"}
+            body = {"metadata": {"name": "web", "annotations": notes}, "spec": spec}
+            made = await api.made("POST", f"{APPS}/{kind.lower()}s", body)
+        template = made["spec"]["template"]
+        template["spec"]["containers"][0]["image"] = image
+        owner = {
+            "apiVersion": "apps/v1",
+            "kind": kind,
+            "name": "web",
+            "uid": made["metadata"]["uid"],
+            "controller": True,
+        }
+        metadata = {"name": f"web-{number}", "labels": {"app": "web"}, "annotations": notes, "ownerReferences": [owner]}
+        if kind == "Deployment":
+            spec = {"replicas": 0, "selector": made["spec"]["selector"], "template": template}
+            await api.made("POST", f"{APPS}/replicasets", {"metadata": metadata, "spec": spec})
+        else:
+            data = {"spec": {"template": {**template, "$patch": "replace"}}}
+            await api.made(
+                "POST", f"{APPS}/controllerrevisions", {"metadata": metadata, "data": data, "revision": number}
+            )
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
+async def test_the_workload_is_left_as_kubectl_leaves_it(tmp_path, kind):
+    async with both(tmp_path) as two:
+        for api in (two.theirs, two.ours):
+            await with_revisions(api, kind, "web:1", "web:2", "web:3")
+        await two.kubectl("rollout", "undo", f"{kind}/web", "--to-revision=1")
+        assert (await two.cli("rollback", "web", "--to-revision=1")).exit_code == 0
+        ours, theirs = (left_by(api)[kind, "default", "web"] for api in (two.ours, two.theirs))
+        assert ours == theirs and ours["spec"]["template"]["spec"]["containers"][0]["image"] == "web:1"
+
+
+async def test_without_a_revision_nothing_changes_until_somebody_picks_one(tmp_path, monkeypatch):
+    async with both(tmp_path) as two:
+        await with_revisions(two.ours, "Deployment", "web:1", "web:2", "web:3")
+        before = left_by(two.ours)
+        script = await two.cli("rollback", "deploy/web")
+        assert script.exit_code == 2 and "--to-revision 2" in script.stderr and "older version" in script.stderr
+        assert [line.split()[0] for line in script.stdout.splitlines()] == ["REVISION", "3", "2", "1"]
+        assert "+  - image: web:1" in (await two.cli("rollback", "deploy/web", "--to-revision=1", "--dry-run")).stdout
+        assert "there are: 1, 2, 3" in (await two.cli("rollback", "deploy/web", "--to-revision=9")).stderr
+        monkeypatch.setattr(rollback, "_has_terminal", lambda: True)
+        assert (await two.cli("rollback", "deploy/web", stdin="1\nn\n")).exit_code != 0
+        assert left_by(two.ours) == before
+        asked = await two.cli("rollback", "deploy/web", stdin="3\n\n\n")  # the present one is not on offer
+        assert "-  - image: web:3\n+  - image: web:2" in asked.stdout and "rolled back to revision 2" in asked.stdout
