@@ -166,6 +166,15 @@ DNS_TCP_IDLE_SECONDS = 10
 DNS_SERVER_SECONDS = 1.5  # of silence, then the next server is asked; clients wait 5 s as a rule
 DNS_SERVER_REST_SECONDS = 10  # a server that did not answer is asked last for so long
 
+# -- dashboard ------------------------------------------------------------------------------
+SESSION_IDLE_SECONDS = 3 * 86_400  # a browser that was closed over a weekend is still logged in
+LOGIN_LINK_SECONDS = 15 * 60
+LOGIN_LINKS = 2_000  # unspent ones at one master; beyond either limit the oldest ends
+LOGIN_LINKS_PER_USER = 50
+LOGOUTS_KEPT = 5_000  # of the last SESSION_IDLE_SECONDS; they are one object
+LIVE_WATCHES = 60  # different lists that all tabs of one browser follow
+LIVE_SECONDS = 300  # then the browser opens its stream again, which it cannot with an expired credential
+
 # -- events ---------------------------------------------------------------------------------
 EVENT_KEEP_SECONDS = 3_600  # Kubernetes keeps events for an hour too
 EVENTS_KEPT = 5_000

@@ -43,6 +43,8 @@ from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterS
 from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.master.controllers.registry import ControllerSettings
+from orchestr8.master.dashboard import live
+from orchestr8.master.dashboard.sessions import Sessions
 from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.kubelet_access import kubelet_access_service
@@ -137,7 +139,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
     backup_location = BackupLocation.from_settings(settings)
     audit = open_log(settings.master.audit, folder / "audit")
 
-    async def live() -> None:
+    async def run_once() -> None:
         written_at = await trio.to_thread.run_sync(last_written, folder / "raft")
         keys = await trio.to_thread.run_sync(EncryptionKeys, folder / "pki", chance)
         if written_at is None:
@@ -167,7 +169,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
     with exclusive_state(folder):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(tls.renew_when_due, chance)
-            await run_and_reopen(live)
+            await run_and_reopen(run_once)
             nursery.cancel_scope.cancel()
 
 
@@ -216,7 +218,13 @@ async def serve_master(
             offered.include(doctor.service())
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
+        server = f"https://{host_port(settings.master.address, settings.master.api_port)}"
+        sessions = Sessions(deps, server, context.chance, nodes.workers.ask_masters)
+        offered.include(sessions.service())
+        deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
         routes: dict[str, OwnRoute] = {
+            "session": sessions.answer,
+            "live": live.answer,
             "why": pod_questions.why,
             "reach": pod_questions.reach,
             "problems": problems.answer,
@@ -359,6 +367,7 @@ def _api_deps(
         eviction_seconds=settings.master.eviction_seconds,
         usage_fn=nodes.usage,
         ready_fn=lambda: status.why_not_ready(store.status(), store.view()),
+        quorum_fn=lambda: status.has_quorum(store.status()),
         staleness_fn=lambda: Staleness(
             store.node_id,
             status.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),

@@ -88,6 +88,11 @@ def verify_token(
     accepted = audiences if claims.audiences == audiences else tuple(filter(claims.audiences.__contains__, audiences))
     if not accepted:
         raise Unauthenticated(f"the token is for {', '.join(claims.audiences)}, not for {', '.join(audiences)}")
+    return VerifiedToken(identity_of(claims, view, now), accepted)
+
+
+def identity_of(claims: bearer_tokens.BearerToken, view: View, now: dt.datetime) -> Identity:
+    """Return whom a genuine token names. Raises Unauthenticated when an object that it is bound to is gone."""
     identity, required = _meaning(claims)
     for kind, namespace, object_id in required:
         stored = view.stored(kind, namespace, object_id.name)
@@ -96,7 +101,7 @@ def verify_token(
             raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is gone")
         if meta.deletion_timestamp is not None and meta.deletion_timestamp + _DELETION_GRACE < now:
             raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is being deleted")
-    return VerifiedToken(identity, accepted)
+    return identity
 
 
 @lru_cache(bearer_tokens.MOST_REMEMBERED)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import base64
 import datetime as dt
 import hashlib
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import msgspec
@@ -65,6 +66,14 @@ def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
         return msgspec.json.decode(_decode(body), type=shape)
     except (InvalidSignature, ValueError, msgspec.MsgspecError) as error:
         raise Unauthenticated(NOT_OURS) from error
+
+
+def read_signed(cas: tuple[Certificate, ...], text: str, shape: type[Claims]) -> tuple[Claims, Certificate]:
+    """Return the claims of a token, and the one of ``cas`` that signed it. Raise Unauthenticated if none did."""
+    for ca in cas:
+        with suppress(Unauthenticated):
+            return read_claims(ca, text, shape), ca
+    raise Unauthenticated(NOT_OURS)
 
 
 def key_set(cas: tuple[Certificate, ...]) -> dict[str, Any]:
@@ -210,12 +219,7 @@ def pods_seen() -> set[str]:
 
 def _signed(cas: tuple[Certificate, ...], text: str) -> tuple[BearerToken, int, int]:
     """Return what a token of this cluster says, and the seconds at which it ends and begins."""
-    try:
-        claims = read_claims(cas[0], text, _Claims)
-    except Unauthenticated:
-        if len(cas) == 1:
-            raise
-        return _signed(cas[1:], text)
+    claims = read_signed(cas, text, _Claims)[0]
     if claims.iss == _PEOPLE and claims.account is None:
         return BearerToken(claims.sub, claims.groups), claims.exp, claims.nbf
     if claims.iss == ISSUER and claims.account is not None:

@@ -2,7 +2,8 @@
 
 A certificate's common name is the user and its organizations are the groups, as in Kubernetes ("Authenticating"). A
 token must be valid whenever one is sent, even beside a certificate: the certificate only counts when there is no token.
-Without either, only health and version can be asked for, as ``system:anonymous``.
+Without either, only health, version and the dashboard's files can be asked for, as ``system:anonymous``.
+A browser's session (master/dashboard/logins.py) counts as a token.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from urllib.parse import unquote
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
+from orchestr8.dashboard_addresses import DASHBOARD_PATH
 from orchestr8.errors import BadRequest, Unauthenticated
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Identity, Request
@@ -26,6 +28,7 @@ _SERVICE_ACCOUNT = "system:serviceaccount:"
 _AUTHENTICATION = "authentication.k8s.io"
 AUTHENTICATED, UNAUTHENTICATED = "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
+SESSION = "Session"  # the scheme of an Authorization header with a session's key
 _PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/version/"})  # for load balancers and probes
 
 
@@ -37,9 +40,14 @@ def authenticate(
     ``is_master`` tells whether a name belongs to a current master: the certificate of a removed master is refused.
     """
     header = request.headers.get("authorization", "")
+    if "origin" in request.headers:
+        _check_origin(request)
     if header:
         scheme, _, token = header.partition(" ")
-        identity = verifier(token.strip()) if scheme.lower() == "bearer" and token.strip() else None
+        if scheme == SESSION:
+            identity = verifier(" ".join((SESSION, *(session_halves(request) or ()))))
+        else:
+            identity = verifier(token.strip()) if scheme.lower() == "bearer" and token.strip() else None
         if identity is None:
             raise Unauthenticated("Unauthorized")
         return with_default_group(identity)
@@ -51,7 +59,40 @@ def authenticate(
         return with_default_group(Identity(name, groups))
     if request.certificate is None and request.path in _PUBLIC_PATHS and request.method in ("GET", "HEAD"):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
+    if is_dashboard_path(request.path):
+        return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     raise Unauthenticated("Unauthorized")
+
+
+def is_dashboard_path(path: str) -> bool:
+    return path == DASHBOARD_PATH or path.startswith(f"{DASHBOARD_PATH}/")
+
+
+def session_halves(request: Request) -> tuple[str, str] | None:
+    """Return the key and the cookie of the request's session, or None if it names none."""
+    scheme, _, key = request.headers.get("authorization", "").partition(" ")
+    if scheme != SESSION:
+        return None
+    cookies = dict(each.strip().partition("=")[::2] for each in request.headers.get("cookie", "").split(";"))
+    return key, cookies.get(cookie_name(request), "")
+
+
+def cookie_name(request: Request) -> str:
+    """Return a name with the port in it: browsers keep cookies by host, and tunnels to two clusters share a host."""
+    port = request.headers.get("host", "").rpartition(":")[2]
+    return f"__Host-orchestr8-{port if port.isascii() and port.isdecimal() else 443}"
+
+
+def _check_origin(request: Request) -> None:
+    """Refuse what a page of another site sends with the browser's own certificate or cookie.
+
+    A bearer token is nothing that a browser adds by itself, and a proxy such as ``kubectl proxy`` judges for itself.
+    """
+    headers = request.headers
+    if "x-forwarded-for" in headers or headers.get("authorization", "")[:7].lower() == "bearer ":
+        return
+    if headers["origin"].partition("://")[2] != headers.get("host"):
+        raise Unauthenticated("a page of another site may not use this browser's login")
 
 
 def with_default_group(identity: Identity) -> Identity:

@@ -134,7 +134,8 @@ class ApiDeps:
     - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns the reason why this master may not serve, or "".
-    - ``staleness_fn`` tells how old this master's state may be.
+    - ``staleness_fn`` tells how old this master's state may be, ``quorum_fn`` whether anything can be written.
+    - ``dashboard_fn`` answers below /ui, to everybody.
     - ``store_metrics_fn`` returns Prometheus text about the store; ``usage_fn`` returns what each node uses.
     - ``quota_locks`` has a lock for each namespace whose quotas or budgets a write is charging.
     - ``audit`` is None when no requests are recorded.
@@ -155,6 +156,8 @@ class ApiDeps:
     ready_fn: Callable[[], str] = field(default=lambda: "")
     is_master: Callable[[str], bool] = field(default=lambda name: True)
     staleness_fn: Callable[[], Staleness] = field(default=lambda: Staleness("", 0.0))
+    quorum_fn: Callable[[], bool] = field(default=lambda: True)
+    dashboard_fn: Callable[[Request], Awaitable[Response]] | None = None
     store_metrics_fn: Callable[[], str] = field(default=str)
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
     recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)

@@ -23,7 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
-from orchestr8.master.apiserver.authentication import authenticate, impersonate
+from orchestr8.master.apiserver.authentication import authenticate, impersonate, is_dashboard_path
 from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
@@ -141,6 +141,8 @@ class ApiHandler:
         authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
 
     async def _path(self, request: Request) -> AnyResponse:
+        if self._deps.dashboard_fn is not None and is_dashboard_path(request.path):
+            return await self._deps.dashboard_fn(request)
         name, *rest = request.path.removeprefix(OWN_API).rstrip("/").split("/")
         route = self._deps.routes.get(name)
         if route is None:

@@ -132,14 +132,14 @@ class WorkerSessions:
         async with link.stream(method, params) as stream:
             yield stream
 
-    async def ask_masters(self, method: str) -> list[Any]:
+    async def ask_masters(self, method: str, params: Any = None) -> list[Any]:
         """Return what the other masters answer to ``method``; those that are too slow or do not know it are left
         out."""
         answers: list[Any] = []
 
         async def ask(link: PeerConnection) -> None:
             try:
-                answers.append(await link.call(method))
+                answers.append(await link.call(method, params))
             except Orchestr8Error:
                 return  # it is on its way out, or of an older version
 

@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.messages import (
 
 _LINE = re.compile(rb"(GET|POST|PUT|PATCH|DELETE) ([!-~]+) HTTP/1\.1\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length: ?([0-9]{1,7})(?=\r\n[^ \t])", re.IGNORECASE)
+_SESSION_KEY = re.compile(r"session\.orchestr8\.([\w-]+)")  # a browser can give a WebSocket no header but its protocols
 _NEVER_CACHED = frozenset({"connection", "expect", "transfer-encoding", "upgrade"})
 _MAX_CACHED = 8  # most clients use two or three
 _MAX_HEADER_BYTES = 8 * 1024
@@ -142,6 +143,8 @@ def build_request(
     except UnicodeDecodeError as error:
         raise BadRequest("the path and the headers must be UTF-8") from error
     upgrade = headers.get("upgrade", "").lower()
+    if upgrade and (key := _SESSION_KEY.search(headers.get("sec-websocket-protocol", ""))):
+        headers = {"authorization": f"Session {key[1]}", **headers}
     return Request(
         method=method,
         path=decoded,

@@ -1,0 +1,30 @@
+"""Say at which address the dashboard shows what. Pure; lib/addresses.js does the same in the browser."""
+
+from __future__ import annotations
+
+from urllib.parse import quote
+
+DASHBOARD_PATH = "/ui"
+NO_NAMESPACE = "-"
+_WORKLOADS = frozenset({"cronjob", "daemonset", "deployment", "job", "replicaset", "statefulset"})
+
+
+def page_address(server: str, *parts: str, login_code: str = "") -> str:
+    """Return the address of a page. A browser sends nothing behind ``#``, so the code gets into no server's log."""
+    page = "/".join(quote(part, safe="") for part in parts)
+    login = f"?login={login_code}" if login_code else ""
+    return f"{server.rstrip('/')}{DASHBOARD_PATH}/#/{page}{login}"
+
+
+def object_page(kind: str, namespace: str, name: str) -> tuple[str, ...]:
+    """Return the parts of the address of the page that says most about an object."""
+    match kind := kind.lower():
+        case "pod":
+            return "pod", namespace, name
+        case "node":
+            return "nodes", name
+        case "service":
+            return "network", namespace, name
+        case "persistentvolume" | "persistentvolumeclaim":
+            return ("storage",)
+    return "workloads" if kind in _WORKLOADS else "history", namespace or NO_NAMESPACE, kind, name

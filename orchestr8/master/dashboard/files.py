@@ -1,0 +1,98 @@
+"""Serve the dashboard's files below /ui/ to everybody: they hold nothing of the cluster.
+
+A file is read and compressed when it is first asked for. Browsers ask again each time and get 304 while it is the same,
+so that an upgrade shows at once.
+"""
+
+from __future__ import annotations
+
+import functools
+import gzip
+import hashlib
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+import msgspec
+
+from orchestr8.api import kinds
+from orchestr8.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
+
+FOLDER = Path(__file__).parent / "static"
+_KINDS_MODULE = "lib/kinds.js"  # written from api/kinds.py
+_TYPES = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".mjs": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
+_POLICY = (
+    "default-src 'none'; script-src 'self'; connect-src 'self'; img-src 'self'; frame-src 'self'; base-uri 'none'; "
+    "form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'; "
+)
+_STRICT = _POLICY + "style-src 'self'; frame-ancestors 'none'"
+# xterm.js writes style elements. Its page is shown in a frame, so that no other has to allow them.
+_POLICIES = {"terminal.html": _POLICY + "style-src 'self' 'unsafe-inline'; frame-ancestors 'self'"}
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    plain: bytes
+    compressed: bytes
+    etag: str
+
+
+def answer(request: Request) -> Response:
+    """Return the file that the request names. Raises NotFound, and HttpError for a method that would change it."""
+    if request.method not in ("GET", "HEAD"):
+        raise HttpError(405, "MethodNotAllowed", "the dashboard's files can only be read")
+    if request.path == DASHBOARD_PATH:
+        return Response(308, content_type=TEXT, headers=(("location", f"{DASHBOARD_PATH}/"),))
+    name = request.path.removeprefix(f"{DASHBOARD_PATH}/") or "index.html"
+    if name not in _names():
+        raise NotFound("the dashboard has no such file")
+    file, content_type = _read(name), _TYPES[PurePosixPath(name).suffix]
+    headers: Headers = (
+        ("etag", file.etag),
+        ("cache-control", "no-cache"),
+        ("vary", "accept-encoding"),
+        ("content-security-policy", _POLICIES.get(name, _STRICT)),
+        ("cross-origin-opener-policy", "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
+        ("referrer-policy", "same-origin"),
+        ("x-content-type-options", "nosniff"),
+    )
+    if file.etag in request.headers.get("if-none-match", ""):
+        return Response(304, b"", content_type, headers)
+    if "gzip" in request.headers.get("accept-encoding", ""):
+        return Response(200, file.compressed, content_type, (*headers, ("content-encoding", "gzip")))
+    return Response(200, file.plain, content_type, headers)
+
+
+@functools.cache
+def _names() -> frozenset[str]:
+    """Return all that can be asked for. No path of a request ever reaches the file system."""
+    found = (file.relative_to(FOLDER).as_posix() for file in FOLDER.rglob("*") if file.suffix in _TYPES)
+    return frozenset({_KINDS_MODULE, *found})
+
+
+@functools.cache
+def _read(name: str) -> _File:
+    plain = _kinds_module() if name == _KINDS_MODULE else (FOLDER / name).read_bytes()
+    return _File(plain, gzip.compress(plain, 6, mtime=0), f'W/"{hashlib.sha256(plain).hexdigest()[:20]}"')
+
+
+def _kinds_module() -> bytes:
+    table = {
+        kind.kind.lower(): {
+            "kind": kind.kind,
+            "group": kind.group,
+            "version": kind.version,
+            "plural": kind.plural,
+            "namespaced": kind.namespaced,
+        }
+        for kind in kinds.KINDS
+    }
+    return b"export default %b;\n" % msgspec.json.encode(table)

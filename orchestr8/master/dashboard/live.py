@@ -1,0 +1,127 @@
+"""Serve /orchestr8/v1/live: all that a browser follows, as one stream of server-sent events.
+
+Each parameter ``watch`` is the path of a list, with its selectors and the resourceVersion to go on from. It becomes an
+ordinary watch with the caller's rights. A browser that wants something else opens the stream anew, at any master.
+
+    event: watch      {"index": 0, "event": {"type": ..., "object": ...}}   a refusal is of the type ERROR
+    event: problems   as /orchestr8/v1/problems, whenever they differ
+    event: pulse      {"time", "revision", "master", "quorum", "ageSeconds"}, so that silence means something
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Response, Send, StreamResponse
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, resource_target
+from orchestr8.master.apiserver.statuses import error_response
+from orchestr8.master.apiserver.verbs.problems import visible_problems
+from orchestr8.wakeup import next_tick
+
+_PULSE_SECONDS = 2.0
+_PROBLEMS_SECONDS = 0.25  # how often it looks whether the shared list is a new one
+_SUMMARY = ("quorum", "leader", "upgrade", "pods")
+
+
+async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
+    """Return the stream. Raises BadRequest for too many watches, and for a path that is not that of a list."""
+    if call.rest or call.request.method != "GET":
+        raise NotFound(NO_SUCH_RESOURCE)
+    watches = [each.partition("?")[::2] for each in call.request.query.values("watch")]
+    if len(watches) > limits.LIVE_WATCHES:
+        raise BadRequest(f"one browser may follow {limits.LIVE_WATCHES} lists at once: close some tabs")
+    for path, _ in watches:
+        target = resource_target(path)
+        if target is None or target.name:
+            raise BadRequest(f"watch={path}: give the path of a list, such as /api/v1/pods")
+
+    async def run(send: Send) -> None:
+        await _Stream(deps, call, send).run(watches)
+
+    stream = StreamResponse(run, content_type="text/event-stream", headers=(("cache-control", "no-store"),))
+    return call.stream(stream, None)
+
+
+class _Stream:
+    """Writes to one browser until a part of it ends. The browser then comes again, and is checked again."""
+
+    def __init__(self, deps: ApiDeps, call: Call, send: Send) -> None:
+        self._deps = deps
+        self._call = call
+        self._send_bytes = send
+        self._sending = trio.Lock()
+        self._scope = trio.CancelScope()
+
+    async def run(self, watches: list[tuple[str, str]]) -> None:
+        self._scope.deadline = trio.current_time() + limits.LIVE_SECONDS
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._pulse)
+                nursery.start_soon(self._problems)
+                for index, (path, query) in enumerate(watches):
+                    nursery.start_soon(self._watch, index, path, query)
+
+    async def _send(self, name: bytes, *values: bytes) -> None:
+        async with self._sending:
+            try:
+                await self._send_bytes(b"".join(b"event: %b\ndata: %b\n\n" % (name, value) for value in values))
+            except ClientGone:
+                self._scope.cancel()
+
+    async def _pulse(self) -> None:
+        deps = self._deps
+        while True:
+            standing = deps.staleness_fn()
+            pulse = {
+                "time": deps.clock.now(),
+                "revision": deps.store.revision,
+                "master": standing.master,
+                "quorum": deps.quorum_fn(),
+                "ageSeconds": standing.age_seconds,
+            }
+            await self._send(b"pulse", msgspec.json.encode(pulse))
+            await trio.sleep_until(next_tick(_PULSE_SECONDS))
+
+    async def _problems(self) -> None:
+        seen, sent = None, b""
+        while True:
+            if (recent := await self._deps.recent_status_fn()) is not seen:
+                seen, report = recent, msgspec.json.encode(_steady(await visible_problems(self._deps, self._call)))
+                if report != sent:
+                    await self._send(b"problems", sent := report)
+            await trio.sleep(_PROBLEMS_SECONDS)
+
+    async def _watch(self, index: int, path: str, query: str) -> None:
+        async def forward(lines: bytes) -> None:
+            await self._send(b"watch", *(b'{"index":%d,"event":%b}' % (index, line) for line in lines.splitlines()))
+
+        response = await self._call.api("GET", path, f"watch=true&allowWatchBookmarks=true&{query}")
+        try:
+            if isinstance(response, StreamResponse):
+                await response.run(forward)
+                self._scope.cancel()
+        except Orchestr8Error as error:
+            response = error_response(error)
+        if isinstance(response, Response):
+            await forward(b'{"type":"ERROR","object":%b}' % response.body.strip())
+
+
+def _steady(report: dict[str, Any]) -> dict[str, Any]:
+    """Return the problems with as much of the status as the first page shows, and without what changes all the time."""
+    summary = None
+    if status := report["status"]:
+        backup, nodes, masters = status.get("backup"), status["nodes"], status["masters"]
+        summary = {
+            **{name: status[name] for name in _SUMMARY},
+            "nodes": {"ready": sum(each["ready"] for each in nodes), "all": len(nodes)},
+            "masters": {"ready": sum(each["connected"] for each in masters), "all": len(masters)},
+            "backupMinutes": backup["ageSeconds"] // 60 if backup and backup["newest"] else None,
+        }
+    return {"problems": report["problems"], "total": report["total"], "summary": summary}

@@ -1,0 +1,183 @@
+"""Log browsers in and out. logins.py says what a session is.
+
+POST   /ui/login                       spends the code of a link, and begins a session
+POST   /orchestr8/v1/session           begins one with the request's certificate or token
+GET    /orchestr8/v1/session           renews it, and says whose it is
+DELETE /orchestr8/v1/session           ends the login, on all masters
+POST   /orchestr8/v1/session/link      gives out the code of a link
+GET    /orchestr8/v1/session/masters   gives out a link to each other master, for the day that this one dies
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.config import Namespace
+from orchestr8.dashboard_addresses import DASHBOARD_PATH
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, Unauthenticated
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.authentication import SESSION, cookie_name, session_halves, with_default_group
+from orchestr8.master.apiserver.deps import ApiDeps, TokenVerifier
+from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.controllers.transactions import transactions
+from orchestr8.master.dashboard import files, logins
+from orchestr8.master.dashboard.logins import Login, LoginLinks
+from orchestr8.pki import bearer_tokens
+from orchestr8.pki.ca import base64url
+from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
+from orchestr8.store.view import View
+
+_ADD_LINK, _SPEND_LINK = "dashboard.addLink", "dashboard.spendLink"
+_CODE_HEADER = "orchestr8-login"  # no form can send a header, so no other site can log a browser in
+_SECRET_BYTES = 18
+_COOKIE_CHARS = 3_900  # browsers drop longer ones without a word
+_LOGOUT_TRIES = 3
+
+
+class _Expiry(msgspec.Struct, frozen=True):
+    exp: int
+
+
+class _NewLink(msgspec.Struct, frozen=True):
+    login: Login
+    user: str
+
+
+class Sessions:
+    """Serves the logins of one master. ``server``: its URL. ``ask_masters``: as WorkerSessions.ask_masters."""
+
+    def __init__(
+        self, deps: ApiDeps, server: str, chance: random.Random, ask_masters: Callable[[str, Any], Awaitable[list[Any]]]
+    ) -> None:
+        self._deps = deps
+        self._verify_token: TokenVerifier = deps.verifier
+        self._server = server
+        self._chance = chance
+        self._ask_masters = ask_masters
+        self._links = LoginLinks()
+
+    def service(self) -> RpcService:
+        return RpcService({_ADD_LINK: self._add_link, _SPEND_LINK: self._spend_link}, roles=(MASTERS,))
+
+    def verify(self, token: str, since: dt.datetime | None = None, /) -> Identity | None:
+        """Implement TokenVerifier for sessions as well as tokens."""
+        if not token.startswith(f"{SESSION} "):
+            return self._verify_token(token, since)
+        key, _, cookie = token.removeprefix(f"{SESSION} ").partition(" ")
+        try:
+            session = logins.read_session(self._deps.trust.authorities, cookie, key, since or self._deps.clock.now())
+            return self._identity(session.login)
+        except Unauthenticated:
+            return None
+
+    async def answer_page(self, request: Request) -> Response:
+        """Answer below /ui, where nobody is known yet. Raises Unauthenticated for a link that does not hold."""
+        if (request.method, request.path) != ("POST", f"{DASHBOARD_PATH}/login"):
+            return files.answer(request)
+        code = request.headers.get(_CODE_HEADER, "")
+        login = self._links.spend(code, self._deps.clock.now())
+        if login is None and len(code) == len(self._secret()):  # a load balancer may have led to another master
+            found = filter(None, await self._ask_masters(_SPEND_LINK, code))
+            login = next((msgspec.convert(each, Login) for each in found), None)
+        if login is None:
+            raise Unauthenticated("this link was used already or is too old: `orchestr8 dashboard` prints a new one")
+        return self._session(request, login, self._secret())
+
+    async def answer(self, _deps: ApiDeps, call: Call) -> Response:
+        """Answer below /orchestr8/v1/session. Raises BadRequest, Forbidden and NotFound."""
+        request, login = call.request, self._login_of(call)
+        halves = session_halves(request)
+        match request.method, call.rest:
+            case "POST", []:
+                return self._session(request, login, self._secret())
+            case "GET", [] if halves is not None:
+                return self._session(request, login, halves[0])
+            case "DELETE", [] if halves is not None:
+                await self._log_out(login)
+                return Response(body=b"{}", headers=(_cookie(request, "", 0),))
+            case "POST", ["link"]:
+                return _json({"code": self._links.add(self._secret(), login, call.identity.user, self._now())})
+            case "GET", ["masters"] if halves is not None:
+                wanted = msgspec.to_builtins(_NewLink(login, call.identity.user))
+                return _json({"masters": await self._ask_masters(_ADD_LINK, wanted)})
+        raise NotFound(NO_SUCH_RESOURCE)
+
+    def _login_of(self, call: Call) -> Login:
+        """Return the login of a request's session, or a new one for its credential, which was checked already."""
+        request, authorities = call.request, self._deps.trust.authorities
+        if "impersonate-user" in request.headers:
+            raise BadRequest("a login stands for your own certificate or token: leave out --as")
+        if MASTERS in call.identity.groups or NODES in call.identity.groups:
+            raise Forbidden("the dashboard is for people: the certificate of a master or node cannot log in")
+        if (halves := session_halves(request)) is not None:
+            return logins.read_session(authorities, halves[1], halves[0], self._now()).login
+        if token := request.headers.get("authorization", "").partition(" ")[2].strip():
+            expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)
+            claims = bearer_tokens.verify(authorities.certificates, token, self._now())
+            return Login(self._secret(), expiry.exp, token=claims, signer=bearer_tokens.key_id(ca.public_key()))
+        assert request.certificate is not None
+        return Login(self._secret(), request.certificate.not_after, certificate=request.certificate)
+
+    def _session(self, request: Request, login: Login, key: str) -> Response:
+        identity, now = with_default_group(self._identity(login)), self._now()
+        session = logins.new_session(login, key, now)
+        cookie = bearer_tokens.sign_claims(self._deps.trust.authorities.signer, session)
+        if len(cookie) > _COOKIE_CHARS:
+            raise BadRequest("the names of this user and its groups are too long for a browser's cookie")
+        about = {"key": key, "user": identity.user, "time": now, **_namespaces(identity, self._deps.store.view())}
+        return _json(about, _cookie(request, cookie, int(session.expires - now.timestamp())))
+
+    async def _log_out(self, login: Login) -> None:
+        deps = self._deps
+        for _ in range(_LOGOUT_TRIES):
+            await deps.store.read_barrier()
+            view, now = deps.store.view(), self._now()
+            with suppress(Conflict):
+                for txn in transactions(view, logins.LOGOUTS, logins.plan_logout(login, view, now), now, deps.names):
+                    await deps.store.propose(txn)
+                return
+        raise Conflict("many log out at once: try again")
+
+    async def _add_link(self, _peer: RpcPeer, params: Any) -> dict[str, str]:
+        link = msgspec.convert(params, _NewLink)
+        code = self._links.add(self._secret(), link.login, link.user, self._now())
+        return {"name": self._deps.staleness_fn().master, "server": self._server, "code": code}
+
+    async def _spend_link(self, _peer: RpcPeer, code: Any) -> Any:
+        return msgspec.to_builtins(self._links.spend(str(code), self._now()))
+
+    def _identity(self, login: Login) -> Identity:
+        return logins.identity_of(login, self._deps.trust, self._deps.store.view(), self._now())
+
+    def _now(self) -> dt.datetime:
+        return self._deps.clock.now()
+
+    def _secret(self) -> str:
+        return base64url(self._chance.randbytes(_SECRET_BYTES))
+
+
+def _namespaces(identity: Identity, view: View) -> dict[str, Any]:
+    """Return the namespaces in which a user may work, without needing the right to list them."""
+    names = [each.metadata.name for each in view.list(Namespace)]
+    everywhere = authorization.is_allowed(identity, Attributes("list", "", "pods"), view)
+    if not everywhere:
+        common = len(list(authorization.grants(identity, "", view)))
+        names = [name for name in names if len(list(authorization.grants(identity, name, view))) > common]
+    return {"namespaces": sorted(names), "everywhere": everywhere}
+
+
+def _cookie(request: Request, value: str, seconds: int) -> tuple[str, str]:
+    return "set-cookie", f"{cookie_name(request)}={value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Strict"
+
+
+def _json(value: Any, *headers: tuple[str, str]) -> Response:
+    return Response(body=msgspec.json.encode(value), headers=(("cache-control", "no-store"), *headers))
