@@ -155,6 +155,19 @@ FULL_DISK_RETRY_SECONDS = 30  # so that pods start soon after somebody has freed
 
 USAGE_SECONDS = 10.0  # between two samples of what nodes and containers use
 USAGE_KEPT_SECONDS = 60.0  # a master forgets a sample that is older
+USAGE_HISTORY_MINUTES = 1_440  # a worker remembers so long what it and its pods used
+USAGE_HISTORY_POINTS = 200_000  # of all nodes or pods in one answer: some 4 MB
+
+# -- logs of many pods, and of deleted ones ---------------------------------------------------------------
+LOG_PODS = 500  # that match when a merged log begins; above: refused
+LOG_WORKER_STREAMS = 128  # of all merged logs at one master, so that exec finds a stream on every connection
+LOG_MERGE_BYTES = 128 * KIB  # of lines that wait to be merged, for each container or node; and of one message
+LOG_LINE_BYTES = 1 * MIB  # a longer line is passed on in parts
+DELETED_LOG_BYTES = 1 * MIB  # the end of the logs of all containers of a deleted pod
+DELETED_LOG_SECONDS = 24 * 3_600
+DELETED_LOGS_BYTES = 256 * MIB  # of all deleted pods of a node
+DELETED_LOGS_PODS = 1_000
+DELETED_LOGS_READ = 100  # pods of one node in one merged log, the newest
 
 # -- the cluster's DNS, on each node ----------------------------------------------------------------------
 DNS_IN_FLIGHT = 512  # queries that wait for an upstream server; above: unanswered, and the client asks again
@@ -184,6 +197,8 @@ assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_B
 assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
 assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_UNANNOUNCED
+assert LOG_WORKER_STREAMS < RPC_STREAMS_PER_CONNECTION
+assert 2 * (LOG_LINE_BYTES + LOG_MERGE_BYTES) < RPC_FRAME_BYTES
 assert HTTP_REQUESTS_PER_USER < PROPOSALS_IN_FLIGHT
 assert HTTP_STREAMS_PER_USER < HTTP_STREAMS_PER_NODE < HTTP_STREAMS_FREE < HTTP_CONNECTIONS
 assert 3 * HEARTBEAT_SECONDS <= NODE_LEASE_SECONDS

@@ -25,7 +25,7 @@ from orchestr8.clock import Clock
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Unauthenticated, Unavailable
-from orchestr8.master import status, store_health
+from orchestr8.master import status, store_health, usage_history
 from orchestr8.master.acme.client import WebClient, web_request
 from orchestr8.master.acme.issuer import run_issuer
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
@@ -49,6 +49,7 @@ from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
+from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.masters import MasterMembership
 from orchestr8.master.nodes.host_probes import HostProber, Ping
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
@@ -223,6 +224,8 @@ async def serve_master(
         offered.include(sessions.service())
         deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
         routes: dict[str, OwnRoute] = {
+            "logs": LogsRoute().answer,
+            "usage": usage_history.answer,
             "session": sessions.answer,
             "live": live.answer,
             "why": pod_questions.why,

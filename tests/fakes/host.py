@@ -17,6 +17,7 @@ from orchestr8.worker.agent.host.base import (
 from orchestr8.worker.agent.host.devices import HostDevices
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
 from tests.fakes.blobs import FakeBlobs
+from tests.fakes.folder import FakeFolder
 from tests.fakes.volumes import FakeVolumes
 
 GIB = 1024**3
@@ -31,6 +32,7 @@ class FakeHost:
         self.volumes: VolumeHost = FakeVolumes()
         self.saved: dict[str, bytes] = {}
         self.blobs = FakeBlobs()
+        self.deleted_logs = FakeFolder()
         self.files: dict[tuple[str, str], Mapping[str, VolumeFile]] = {}
         self.found = HostDevices()
         self.resolver = "nameserver 192.0.2.53\n"

@@ -370,7 +370,7 @@ class FakeRuntime:
 
 
 async def _read(container: _Container, options: LogOptions) -> AsyncGenerator[bytes, None]:
-    formatter, offset = Formatter(options), 0
+    formatter, offset, marks_end = Formatter(options), 0, options.marks_end
     if options.tail_lines is not None:
         lines = bytes(container.log).splitlines(keepends=True)
         offset = sum(len(line) for line in lines[: max(0, len(lines) - options.tail_lines)])
@@ -381,5 +381,8 @@ async def _read(container: _Container, options: LogOptions) -> AsyncGenerator[by
             yield piece
         if ended or formatter.full:
             return
+        if marks_end:
+            marks_end = False
+            yield b""
         with trio.move_on_after(0.1):
             await container.ended.wait()

@@ -1,8 +1,8 @@
 """Decide what one node may see, and which messages bring it up to date.
 
-A node sees its own Pods, the ConfigMaps, Secrets, claims and volumes that those refer to, the volumes whose folders it
-is to remove, every Service, EndpointSlice and ClusterTrustBundle, the ClusterSettings, and every Node, trimmed to what
-routing needs.
+A node sees its own Pods, their Namespaces, the ConfigMaps, Secrets, claims and volumes that they refer to, the volumes
+whose folders it is to remove, every Service, EndpointSlice and ClusterTrustBundle, the ClusterSettings, and every Node,
+trimmed to what routing needs.
 
 ``NodeAssignments`` remembers what the worker was sent of its own objects, so that any set of keys that may have changed
 can be turned into messages. A key is sent once however often it changed: a slow worker skips versions but never falls
@@ -45,6 +45,7 @@ _TOLD_FIRST = (
     "ClusterTrustBundle",
     "LoadedImage",
     "Node",
+    "Namespace",
     "Secret",
     "ConfigMap",
     "PersistentVolume",
@@ -142,7 +143,8 @@ class NodeAssignments:
         if key.kind == "ClusterSettings":
             self._pods[key] = new = registry_secrets(settings.cluster_settings(view))
         elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_to_run(view, pod):
-            self._pods[key] = new = needed_objects(view, pod)
+            # The logs of a deleted pod are kept under the uid of its namespace: one made anew must not read them.
+            self._pods[key] = new = needed_objects(view, pod) | {Key("Namespace", "", key.namespace)}
         for reference in new - old:
             self.refers_to[reference] = self.refers_to.get(reference, 0) + 1
         for reference in old - new:

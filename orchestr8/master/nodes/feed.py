@@ -25,6 +25,7 @@ from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 
 _log = structlog.get_logger("orchestr8.nodes")
+_NEEDED_BY_PODS = ("ConfigMap", "Namespace", "PersistentVolumeClaim", "ResourceClaim", "RuntimeClass", "Secret")
 
 
 class Feed:
@@ -117,7 +118,7 @@ class Feeds:
         if everybody or change.key.kind in ("PersistentVolume", "NetworkPolicy"):
             for feed in self._all():
                 feed.mark(change.key)
-        elif change.key.kind in ("ConfigMap", "Secret", "PersistentVolumeClaim", "ResourceClaim", "RuntimeClass"):
+        elif change.key.kind in _NEEDED_BY_PODS:
             for feed in self._all():
                 if feed.assigned.is_needed(change.key):
                     feed.mark(change.key)

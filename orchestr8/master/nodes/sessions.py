@@ -26,9 +26,11 @@ from orchestr8.wakeup import next_tick
 
 _WORKER_STREAMS = (
     "pod.logs",
+    "pod.log_lines",
     "pod.exec",
     "pod.attach",
     "pod.port_forward",
+    "usage.history",
     "volume.usage",
     "volume.read",
     "volume.write",

@@ -8,6 +8,7 @@ Its parts know only those below them (pyproject.toml has the order):
     pods/          one task for each pod: sync.py decides, executor.py executes, status.py reports
     images/        images: pulled, loaded by hand, removed
     volumes/       the volumes of pods
+    deleted_logs.py  the end of the logs of pods that have left
     host/          what the agent asks of the host: files, mounts, measurements, probes
 
 The agent needs no master to keep pods running: the assignments accepted last are on the disk. Nor does it need the
@@ -34,8 +35,10 @@ from orchestr8.rpc.service import RpcService
 from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
+from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.eviction.local_storage import LocalStorageEviction
 from orchestr8.worker.agent.eviction.manager import EvictionManager
+from orchestr8.worker.agent.eviction.thresholds import DISK
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.linux import open_host
 from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
@@ -47,6 +50,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_a
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.capacity import allocatable
+from orchestr8.worker.agent.node.dns_data import dns_data
 from orchestr8.worker.agent.node.examination import examination_service
 from orchestr8.worker.agent.node.fitness import HostFitness, peer_service
 from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
@@ -60,10 +64,12 @@ from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
 from orchestr8.worker.agent.node.status import NodeStatusManager
 from orchestr8.worker.agent.node.trust import NodeIdentity, NodeTrust
 from orchestr8.worker.agent.node.usage import UsageReporter
+from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.pods import runtime_events
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.agent.pods.devices import DeviceManager, device_patterns
+from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -72,7 +78,7 @@ from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_folders import FolderCleanup, VolumeTransferService
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
-from orchestr8.worker.dns.base import DnsData, NodeDns
+from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 from orchestr8.worker.runtime.base import Runtime
 from orchestr8.worker.timings import Timings, timed
@@ -157,7 +163,12 @@ async def run_on(
     policies = NodeNetworkPolicies(pod_network, gate, assignments, addresses, network.node_ips, link.addresses)
     images = ImageManager(runtime.images, assignments, clock, host.own_image)
     image_keeper, loader = ImageGarbageCollector(context, images), LoadedImages(context, images, connection)
-    pressure = EvictionManager(context, offered, collect=image_keeper.free, on_change=status_due.set)
+    deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in pressure.conditions)
+
+    async def free_disk(missing_bytes: int) -> int:
+        return await deleted_logs.free() or await image_keeper.free(missing_bytes)
+
+    pressure: EvictionManager = EvictionManager(context, offered, collect=free_disk, on_change=status_due.set)
     status = NodeStatusManager(
         context,
         devices,
@@ -171,16 +182,19 @@ async def run_on(
         images=images,
         volumes=PodVolumes(host, runtime, outbox, assignments, offered, tokens),
         devices=devices,
+        deleted_logs=deleted_logs,
         network=pod_network,
         addresses=addresses,
         policy_gate=gate,
         node_ips=network.node_ips,
         allocatable=offered,
     )
-    usage = UsageReporter(host, runtime, outbox, clock, lambda uid: assignments().api_uid(uid))
+    history = UsageHistory(host, clock, assignments)
+    usage = UsageReporter(host, runtime, outbox, clock, lambda uid: assignments().api_uid(uid), history)
     kubelet_paths = KubeletPaths(SnapshotTaker(context, tasks, lambda: usage.latest), tasks, timings, _LOG_DIR)
     kubelet_server = KubeletServer(kubelet_paths, connection, clock)
     await image_keeper.load_records()
+    await history.load()
     await pressure.look()  # before the first pod is admitted
     await status.refresh(_PATIENCE_SECONDS)
     async with trio.open_nursery() as nursery:
@@ -205,7 +219,7 @@ async def run_on(
             loader.changed()
             services_due.set()
             policies.changed()
-            names.update(_known(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
+            names.update(dns_data(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
             pods.reconcile(before=before, confirmed=confirmed)
             folders.changed()
             static_pods.changed.set()
@@ -231,12 +245,13 @@ async def run_on(
         set_changed(assignments(), confirmed=False)
         service = pod_stream_service(runtime, pod_network, TasksByApiUid(tasks, assignments), clock)
         service.include(VolumeTransferService(host.volumes, assignments).service)
+        service.include(log_search_service(context, tasks, deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, loader.received))
         if instruments is not None:
             service.include(examination_service(context, instruments, pod_network, link.addresses))
         service.include(NodeTrust(host, identity, kubelet_server, tokens.tokens, tasks, connection).service)
-        for each in (kubelet_paths.service, *host_services):
+        for each in (kubelet_paths.service, history.service, *host_services):
             service.include(each)
         session = Session(
             context,
@@ -262,6 +277,8 @@ async def run_on(
         nursery.start_soon(pods.admit_periodically)
         nursery.start_soon(LocalStorageEviction(host, runtime).run, tasks)
         nursery.start_soon(usage.run)
+        nursery.start_soon(history.save_periodically)
+        nursery.start_soon(deleted_logs.run)
         if settings.kubelet_port:
             nursery.start_soon(kubelet_server.run, settings.kubelet_port)
         nursery.start_soon(rotate_logs_periodically, runtime, assignments)
@@ -294,19 +311,6 @@ async def _adopt_links(network: PodNetwork, addresses: Addresses, assignments: A
     for uid, ips in attached.items():
         if ips and uid in pods:
             addresses.adopt(uid, ips)
-
-
-def _known(assignments: Assignments, node_name: str, own_ips: tuple[str, ...], service_cidr: str) -> DnsData:
-    """Return the data from which the cluster's DNS of this node answers."""
-    spec = assignments.settings().spec
-    pods = {node.metadata.name: node.spec.pod_ranges for node in assignments.nodes()}
-    services = filter(None, (service_cidr, spec.network.service_cidr_v6))
-    return DnsData(
-        objects=assignments.objects,
-        settings=spec.dns,
-        clients=(*own_ips, *pods.get(node_name, ())),
-        ranges=(*services, *(cidr for cidrs in pods.values() for cidr in cidrs)),
-    )
 
 
 async def run_agent(

@@ -42,6 +42,7 @@ KINDS = frozenset(
         "ClusterSettings",
         "ClusterTrustBundle",
         "LoadedImage",
+        "Namespace",
         "Pod",
         "ConfigMap",
         "Secret",
@@ -195,6 +196,11 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     def node(self, name: str) -> Node | None:
         node = self.objects.get(("Node", "", name))
         return node if isinstance(node, Node) else None
+
+    def namespace_uid(self, name: str) -> str:
+        """Return the uid of a namespace that has a pod here; empty for any other, and under older masters."""
+        namespace = self.objects.get(("Namespace", "", name))
+        return "" if namespace is None else namespace.metadata.uid
 
     def config_map(self, namespace: str, name: str) -> ConfigMap | None:
         config_map = self.objects.get(("ConfigMap", namespace, name))

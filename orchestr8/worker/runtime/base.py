@@ -198,11 +198,16 @@ class RuntimeEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LogOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """Say what to read of a log. ``tail_bytes`` counts the bytes of its files. With ``marks_end``, a follower gets one
+    empty piece when it has read all that was there."""
+
     follow: bool = False
     tail_lines: int | None = None
     since: dt.datetime | None = None
     timestamps: bool = False
     limit_bytes: int | None = None
+    tail_bytes: int | None = None
+    marks_end: bool = False
 
 
 class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):

@@ -94,9 +94,9 @@ async def read_log(
     ``wait_ended`` returns once nothing more will be written, and is used when following.
     """
     formatter = Formatter(options)
-    ended = not options.follow
+    ended, marks_end = not options.follow, options.marks_end
     tail = _Tail(Path(path), follow=options.follow, since=options.since)
-    await trio.to_thread.run_sync(tail.open, options.tail_lines)
+    await trio.to_thread.run_sync(tail.open, options.tail_lines, options.tail_bytes)
     try:
         while True:
             data = await trio.to_thread.run_sync(tail.read)
@@ -107,6 +107,9 @@ async def read_log(
                     return
             elif ended:
                 return
+            elif marks_end:
+                marks_end = False
+                yield b""
             else:
                 with trio.move_on_after(_POLL_SECONDS):
                     await wait_ended()
@@ -207,14 +210,16 @@ class _Tail:
         self._open: list[int] = []  # the oldest file first, which is the one being read
         self._end = -1  # the size of the last file when it was opened, unless following
 
-    def open(self, tail_lines: int | None) -> None:
+    def open(self, tail_lines: int | None, tail_bytes: int | None = None) -> None:
         self._take(log_file_chain(self._path))
         while len(self._open) > 1 and os.fstat(self._open[0]).st_mtime < self._since_seconds:
             os.close(self._open.pop(0))
         if not self._follow and self._open:
             self._end = os.fstat(self._open[-1]).st_size
         if tail_lines is not None:
-            self._seek(tail_lines)
+            self._seek(tail_lines, _tail_offset)
+        elif tail_bytes is not None:
+            self._seek(tail_bytes, _tail_bytes_offset)
 
     def read(self) -> bytes:
         if not self._open:  # conmon creates the log at the first start
@@ -249,12 +254,12 @@ class _Tail:
             except FileNotFoundError:
                 continue  # just rotated away
 
-    def _seek(self, tail_lines: int) -> None:
-        """Move to the last lines: keep only the files open that hold them, and start the first file at the right
-        line."""
-        missing, first = tail_lines, len(self._open) - 1
+    def _seek(self, wanted: int, find: Callable[[int, int], tuple[int, int]]) -> None:
+        """Move to the last lines or bytes: keep only the files open that hold them, and start the first file at the
+        right line."""
+        missing, first = wanted, len(self._open) - 1
         for index in range(len(self._open) - 1, -1, -1):
-            offset, count = _tail_offset(self._open[index], missing)
+            offset, count = find(self._open[index], missing)
             os.lseek(self._open[index], offset, os.SEEK_SET)
             first, missing = index, missing - count
             if missing <= 0:
@@ -280,6 +285,16 @@ class _Tail:
         if current.st_ino in inodes:
             return files[inodes.index(current.st_ino) + 1 :]
         return [file for file in files if written_at(file) > current.st_mtime_ns]
+
+
+def _tail_bytes_offset(descriptor: int, tail_bytes: int) -> tuple[int, int]:
+    """Return where the first whole entry among the last ``tail_bytes`` of a file starts, and how many of these bytes
+    the file has."""
+    size = os.fstat(descriptor).st_size
+    if size <= tail_bytes:
+        return 0, size
+    before = size - tail_bytes - 1
+    return before + os.pread(descriptor, _ENTRY_BYTES_MAX, before).find(b"\n") + 1, tail_bytes
 
 
 def _tail_offset(descriptor: int, tail_lines: int) -> tuple[int, int]:

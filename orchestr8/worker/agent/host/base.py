@@ -15,6 +15,7 @@ import msgspec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.host.blobs import BlobStore
 from orchestr8.worker.agent.host.devices import HostDevices
+from orchestr8.worker.agent.host.folder import Folder
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
 
 
@@ -97,6 +98,11 @@ class Host(Protocol):
     @property
     def blobs(self) -> BlobStore:
         """Return the store with the blobs of images that were loaded by hand."""
+        ...
+
+    @property
+    def deleted_logs(self) -> Folder:
+        """Return the folder with the logs of deleted pods."""
         ...
 
     async def facts(self) -> HostFacts: ...

@@ -28,6 +28,7 @@ from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpReq
 from orchestr8.worker.agent.host.blobs import FolderBlobs
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices
 from orchestr8.worker.agent.host.files import HostFiles
+from orchestr8.worker.agent.host.folder import DiskFolder
 from orchestr8.worker.agent.host.volumes import host_paths
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost, volume_failures
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
@@ -51,6 +52,7 @@ class LinuxHost:
         self._state = state
         self._files = files
         self.blobs = FolderBlobs(state / "image-blobs")
+        self.deleted_logs = DiskFolder(state / "deleted-logs")
         self._limiter = trio.CapacityLimiter(_THREADS)
 
     async def facts(self) -> HostFacts:

@@ -15,6 +15,7 @@ from orchestr8 import limits
 from orchestr8.clock import Clock
 from orchestr8.logs import get_logger
 from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.runtime.base import ContainerStats, Runtime, RuntimeFailed, RuntimeUnavailable
 
@@ -30,6 +31,7 @@ class UsageSample(msgspec.Struct, frozen=True, kw_only=True):
     cpu_nanoseconds: int
     memory_bytes: int
     containers: Mapping[str, ContainerStats]
+    disk_bytes: int = 0
 
 
 def report(before: UsageSample, after: UsageSample) -> dict[str, Any]:
@@ -61,8 +63,15 @@ class UsageReporter:
     """
 
     def __init__(
-        self, host: Host, runtime: Runtime, outbox: Outbox, clock: Clock, api_uid: Callable[[str], str]
+        self,
+        host: Host,
+        runtime: Runtime,
+        outbox: Outbox,
+        clock: Clock,
+        api_uid: Callable[[str], str],
+        history: UsageHistory,
     ) -> None:
+        self._history = history
         self._api_uid = api_uid
         self.latest: Mapping[str, Any] | None = None
         self._host = host
@@ -82,6 +91,7 @@ class UsageReporter:
                 )
                 if before is not None and fresh:
                     self.latest = report(before, sample)
+                    self._history.add(self.latest, sample.disk_bytes)
                     pods = [[self._api_uid(uid), containers] for uid, containers in self.latest["pods"]]
                     self._outbox.usage({**self.latest, "pods": pods})
                     pause_seconds = limits.USAGE_SECONDS
@@ -101,4 +111,5 @@ class UsageReporter:
             cpu_nanoseconds=measured.cpu_nanoseconds,
             memory_bytes=measured.memory_used_bytes,
             containers={each.id: each for each in containers},
+            disk_bytes=measured.node.total_bytes - measured.node.available_bytes,
         )

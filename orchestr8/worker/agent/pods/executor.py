@@ -87,9 +87,9 @@ class StepExecutor:
             case decision.AttachNetwork():
                 return await self._pod.attach(pod, step.network_pid)
             case decision.FreePod():
-                return await self._pod.free(observed)
+                return await self._pod.free(pod, observed)
             case decision.RemovePod():
-                return await self._pod.remove(observed)
+                return await self._pod.remove(pod, observed)
             case decision.EnsureImage():
                 return await self._images.ensure(pod, step, observed)
             case decision.CreateContainer():
@@ -120,6 +120,14 @@ class PodSteps:
         self._node = node
         self._uid = uid
         self._event = tell
+        self._namespace_uid = ""
+        self._note_namespace()
+
+    def _note_namespace(self) -> None:
+        """Remember the uid of the pod's namespace while the pod is assigned: later the name may be another one's."""
+        assignments = self._context.assignments()
+        if (pod := assignments.pods().get(self._uid)) is not None:
+            self._namespace_uid = assignments.namespace_uid(pod.metadata.namespace) or self._namespace_uid
 
     async def prepare_files(self, pod: Pod, observed: ObservedPod) -> ObservedChange:
         host, paths = self._context.host, dict[str, str]()
@@ -201,18 +209,20 @@ class PodSteps:
         """Return the node's own addresses for a pod on its network, else the pod's; raises as ``Addresses.take``."""
         return self._node.node_ips() if pod.spec.host_network else self._node.addresses.take(self._uid)
 
-    async def free(self, observed: ObservedPod) -> ObservedChange:
+    async def free(self, pod: Pod, observed: ObservedPod) -> ObservedChange:
         """Remove everything of the pod but its task, since somebody has yet to delete the pod."""
-        await self._remove(observed)
+        await self._remove(pod, observed)
         return lambda now: msgspec.structs.replace(
             now, sandbox=None, attached_pid=0, containers={}, files=now.files.next(), paths={}
         )
 
-    async def remove(self, observed: ObservedPod) -> ObservedChange:
-        await self._remove(observed)
+    async def remove(self, pod: Pod, observed: ObservedPod) -> ObservedChange:
+        await self._remove(pod, observed)
         return lambda now: msgspec.structs.replace(now, sandbox=None, attached_pid=0, containers={}, removed=True)
 
-    async def _remove(self, observed: ObservedPod) -> None:
+    async def _remove(self, pod: Pod, observed: ObservedPod) -> None:
+        self._note_namespace()
+        await self._node.deleted_logs.keep(pod, self._namespace_uid, observed.containers)
         await self._node.network.detach(self._uid)
         if observed.sandbox is not None:
             await self._context.runtime.remove_sandbox(observed.sandbox.id)

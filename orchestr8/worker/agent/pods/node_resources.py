@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.agent.pods.devices import DeviceManager
@@ -20,6 +21,7 @@ class NodeResources:
     images: ImageManager
     volumes: PodVolumes
     devices: DeviceManager
+    deleted_logs: DeletedLogs
     network: PodNetwork
     addresses: Addresses
     policy_gate: PolicyGate

@@ -29,7 +29,7 @@ def world_with_a_pod(*features: str) -> World:
 
 
 def test_a_node_sees_only_the_claims_of_its_pods() -> None:
-    assert told(world_with_a_pod(CLAIMS_FEATURE)) == {"Pod p", "ResourceClaim used"}
+    assert told(world_with_a_pod(CLAIMS_FEATURE)) == {"Namespace default", "Pod p", "ResourceClaim used"}
 
 
 def test_an_older_worker_hears_of_a_pod_with_claims_only_to_confirm_its_deletion() -> None:

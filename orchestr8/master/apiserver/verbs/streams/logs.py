@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import trio
@@ -57,22 +58,23 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
             except trio.EndOfChannel:
                 return
 
-    async def run_socket(socket: ClientSocket) -> None:
-        """Write to a WebSocket. A client that disconnects ends the stream, even while there is nothing to send."""
-
-        async def outward() -> None:
-            with suppress(ClientGone, Orchestr8Error):  # the protocol has no message for an error
-                await run(decoded(socket, protocol).send)
-            nursery.cancel_scope.cancel()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(outward)
-            with suppress(ClientGone):
-                while await socket.receive() is not None:
-                    pass
-            nursery.cancel_scope.cancel()
-
     if request.upgrade:
         protocol = choose_subprotocol(request, _SUBPROTOCOLS, "log")
-        return SocketResponse(run_socket, protocol)
+        return SocketResponse(lambda socket: write_to_socket(decoded(socket, protocol), run), protocol)
     return StreamResponse(run, content_type=TEXT)
+
+
+async def write_to_socket(socket: ClientSocket, run: Callable[[Send], Awaitable[None]]) -> None:
+    """Write to a WebSocket. A client that disconnects ends the stream, even while there is nothing to send."""
+
+    async def outward() -> None:
+        with suppress(ClientGone, Orchestr8Error):  # the protocol has no message for an error
+            await run(socket.send)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(outward)
+        with suppress(ClientGone):
+            while await socket.receive() is not None:
+                pass
+        nursery.cancel_scope.cancel()

@@ -1,0 +1,228 @@
+"""Ask each worker that has a wanted pod for its lines, over one stream a node, and merge the answers by time.
+
+A worker finds new pods of its own; this master opens a stream when a node gets its first one, and closes it after the
+last. A node that cannot be read becomes a note among the lines, and is asked again for as long as the reader follows.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api import selectors
+from orchestr8.api.pods.log_lines import Line, LogMessage, LogSearch, Note, Source
+from orchestr8.api.pods.pod import Pod
+from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
+from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
+from orchestr8.master.apiserver.messages import ClientGone, Send
+from orchestr8.master.apiserver.worker_answers import Answer, ask_worker
+from orchestr8.rpc.log_merge import LogMerger, MergeSource
+from orchestr8.store.stored import StoredObject
+from orchestr8.store.view import View
+
+HOLD_SECONDS = 0.5
+_LOOK_SECONDS = 0.5
+_RETRY_SECONDS = 3.0
+_POSITIONS = 1_000  # of one node
+
+
+def chosen_pods(view: View, search: LogSearch) -> list[Pod]:
+    if search.pod:
+        pod = view.get(Pod, search.namespace, search.pod)
+        return [] if pod is None else [pod]
+    is_wanted = search.pod_filter()
+    pods = view.matching(Pod, search.namespace, selectors.parse_labels(search.selector))
+    return [pod for pod in pods if is_wanted(pod.metadata.name, pod.metadata.labels)]
+
+
+def expects_more(view: View, pods: Sequence[Pod], workload: StoredObject | None) -> bool:
+    """Return whether following goes on: while a pod has not finished, or the workload exists and will make others."""
+    if any(not pod.has_finished for pod in pods):
+        return True
+    return workload is not None and workload.key.kind != "Job" and view.stored(*workload.key) is not None
+
+
+def _notes_on(pods: Iterable[Pod], search: LogSearch) -> Iterator[Note]:
+    """Yield what no worker will say."""
+    for pod in pods:
+        if search.container and all(each.name != search.container for each in pod.spec.all_containers):
+            yield Note(f"container {search.container[:80]} is not valid for pod {pod.metadata.name}", BadRequest.code)
+        elif not pod.spec.node_name and not search.follow:
+            yield Note(f"pod {pod.metadata.name} does not have a host assigned", BadRequest.code)
+
+
+@dataclass(slots=True)
+class _Node:
+    """Holds what is known of one node's stream. ``wanted_until`` is None while no stream is open.
+
+    ``positions`` has the time of each container's last line, so that a new stream goes on from there.
+    """
+
+    wanted_until: trio.Event | None = None
+    retry_at: float = -math.inf
+    failure: str = ""
+    was_read: bool = False
+    positions: dict[str, float] = field(default_factory=dict)
+
+
+class FanOut:
+    """Serves one reader. With ``stays`` following never ends by itself."""
+
+    def __init__(
+        self,
+        deps: ApiDeps,
+        search: LogSearch,
+        workload: StoredObject | None,
+        worker_streams: trio.CapacityLimiter,
+        *,
+        stays: bool,
+    ) -> None:
+        self._deps = deps
+        self._search = search
+        self._workload = workload
+        self._worker_streams = worker_streams
+        self._stays = stays
+        self._began_at = float(int(deps.clock.now().timestamp()))  # as exact as a creationTimestamp
+        self._merger = LogMerger(HOLD_SECONDS)
+        self._nodes: dict[str, _Node] = {}
+        self._out, self._to_send = trio.open_memory_channel[bytes](0)
+
+    async def run(self, send: Send) -> None:
+        """Send all that there is to send. Raises only what ``send`` raises."""
+        failure: Exception | None = None
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._produce)
+            try:
+                async for data in self._to_send:
+                    await send(data)
+            except (ClientGone, Orchestr8Error) as error:
+                failure = error
+                nursery.cancel_scope.cancel()
+        if failure is not None:
+            raise failure
+
+    async def _produce(self) -> None:
+        view = self._deps.store.view()
+        pods = chosen_pods(view, self._search)
+        nodes = _nodes_of(pods)
+        if self._search.deleted:
+            nodes |= {stored.key.name for stored in view.stored_list("Node")}
+        with self._out:
+            async with trio.open_nursery() as nursery:
+                for name in sorted(nodes):
+                    self._open(nursery, name, is_first=True)
+                await self._tell(*_notes_on(pods, self._search))
+                nursery.start_soon(self._merger.run, self._send_lines, lambda: self._write([{"type": "live"}]))
+                if self._search.follow:
+                    await self._follow(nursery)
+                self._merger.finish()
+
+    async def _follow(self, nursery: trio.Nursery) -> None:
+        revision, nodes, goes_on = -1, set[str](), True
+        while True:
+            view = self._deps.store.view()
+            if view.revision != revision:
+                revision, pods = view.revision, chosen_pods(view, self._search)
+                nodes, goes_on = _nodes_of(pods), self._stays or expects_more(view, pods, self._workload)
+            for name in sorted(nodes):
+                node = self._nodes.get(name, _Node())
+                if node.wanted_until is None and node.retry_at <= trio.current_time():
+                    self._open(nursery, name, is_first=False)
+            for name, node in self._nodes.items():
+                if node.wanted_until is not None and not (goes_on and name in nodes):
+                    node.wanted_until.set()
+            if not goes_on:
+                return
+            await trio.sleep(_LOOK_SECONDS)
+
+    def _open(self, nursery: trio.Nursery, name: str, *, is_first: bool) -> None:
+        node = self._nodes.setdefault(name, _Node())
+        node.wanted_until = trio.Event()
+        search = self._search
+        if not is_first:
+            deleted = search.deleted and not node.was_read and bool(node.failure)
+            search = msgspec.structs.replace(
+                search, new_since=self._began_at, after=dict(node.positions), deleted=deleted
+            )
+        nursery.start_soon(self._read_node, name, search, node.wanted_until, self._merger.add(is_behind=is_first))
+
+    async def _read_node(self, name: str, search: LogSearch, wanted_until: trio.Event, source: MergeSource) -> None:
+        node = self._nodes[name]
+        try:
+            if not self._worker_streams.available_tokens:
+                raise TooManyRequests(f"node {name} is not read, since too many logs are open at this master")
+            asking = ask_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
+            async with self._worker_streams, asking as answer:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_close_half, answer.stream, wanted_until)
+                    error = await self._take_messages(name, answer, source)
+                    nursery.cancel_scope.cancel()
+                if error is not None:
+                    raise error
+        except Orchestr8Error as failure:
+            self._merger.caught_up(source)
+            node.retry_at = trio.current_time() + _RETRY_SECONDS
+            if node.failure != failure.code:
+                node.failure = failure.code
+                await self._tell(Note(f"logs are missing: {failure.message}", failure.code, name))
+        finally:
+            node.wanted_until = None
+            self._merger.remove(source)
+
+    async def _take_messages(self, name: str, answer: Answer[LogMessage], source: MergeSource) -> Orchestr8Error | None:
+        """Pass on a node's messages, and return the error that ends them."""
+        node = self._nodes[name]
+        try:
+            async for message in answer:
+                if node.failure:
+                    node.failure = ""
+                    await self._tell(Note(f"node {name} answers again", node=name))
+                await self._tell(*message.events)
+                for line in message.lines:
+                    node.positions[f"{line.pod}/{line.container}"] = line.at
+                if len(node.positions) > _POSITIONS:
+                    node.positions = dict(sorted(node.positions.items(), key=lambda item: item[1])[-_POSITIONS // 2 :])
+                await self._merger.put(source, message.lines)
+                if message.live:
+                    node.was_read = True
+                    self._merger.caught_up(source)
+        except Orchestr8Error as error:
+            return error
+        return None
+
+    async def _send_lines(self, lines: list[Line]) -> None:
+        await self._write(
+            {
+                "type": "line",
+                "time": line.time,
+                "pod": line.pod,
+                "container": line.container,
+                "level": line.level,
+                "text": line.text.decode(errors="surrogateescape"),  # so that a client can have the very bytes
+            }
+            for line in lines
+        )
+
+    async def _tell(self, *events: Source | Note) -> None:
+        if events:
+            await self._write(msgspec.to_builtins(events))
+
+    async def _write(self, objects: Iterable[dict[str, Any]]) -> None:
+        await self._out.send("".join(f"{json.dumps(each)}\n" for each in objects).encode())
+
+
+def _nodes_of(pods: Iterable[Pod]) -> set[str]:
+    return {pod.spec.node_name for pod in pods if pod.spec.node_name}
+
+
+async def _close_half(stream: WorkerStream, wanted_until: trio.Event) -> None:
+    await wanted_until.wait()
+    with suppress(Orchestr8Error):  # the reading side learns of it too
+        await stream.send_eof()

@@ -1,0 +1,148 @@
+"""Serve /orchestr8/v1/logs/namespaces/NAMESPACE: the logs of a pod, a workload or a selector as one stream.
+
+The answer has one JSON object a line, over HTTP or in the messages of a WebSocket, which does not count among the six
+connections that a browser opens to a host. docs/logs-and-usage.md describes parameters and objects.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from contextlib import suppress
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import kinds, selectors
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.pods.log_lines import LEVELS, LogSearch
+from orchestr8.errors import BadRequest, LimitExceeded, NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import (
+    AnyResponse,
+    HttpError,
+    Query,
+    SocketResponse,
+    StreamResponse,
+)
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.stale import accepts_stale, with_staleness
+from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
+from orchestr8.master.logs.fan_out import FanOut, chosen_pods
+from orchestr8.store.stored import StoredObject
+
+JSON_LINES = "application/jsonl"
+_WORKLOADS = (
+    "CronJob",
+    "DaemonSet",
+    "Deployment",
+    "Job",
+    "ReplicaSet",
+    "ReplicationController",
+    "Service",
+    "StatefulSet",
+)
+_MATCH_CHARS = 1_000
+
+
+class LogsRoute:
+    """Answers the route, and bounds the streams to workers that all its readers have open together."""
+
+    def __init__(self) -> None:
+        self._worker_streams = trio.CapacityLimiter(limits.LOG_WORKER_STREAMS)
+
+    async def answer(self, deps: ApiDeps, call: Call) -> AnyResponse:
+        request, query = call.request, call.request.query
+        if len(call.rest) != 2 or call.rest[0] != "namespaces" or not call.rest[1]:
+            raise NotFound("logs are at /orchestr8/v1/logs/namespaces/NAMESPACE")
+        if request.method != "GET":
+            raise HttpError(405, "MethodNotAllowed", "logs can only be read: use GET")
+        namespace, pod = call.rest[1], query.text("pod")
+        needed = Attributes("get", resource="pods", subresource="log", namespace=namespace, name=pod)
+        call.require(needed)
+        if not pod:
+            call.require(Attributes("list", resource="pods", namespace=namespace))
+        search = _search(query, namespace, deps.clock.now())
+        found = await _find(call, deps, "Namespace", "", namespace)
+        search = msgspec.structs.replace(search, namespace_uid=found.obj.metadata.uid)
+        workload = await _workload(call, deps, namespace) if query.text("workload") else None
+        if workload is not None:
+            search = _of_workload(search, workload)
+        if pod and not search.deleted:
+            await _find(call, deps, "Pod", namespace, pod)
+        if (count := len(chosen_pods(deps.store.view(), search))) > limits.LOG_PODS:
+            raise LimitExceeded(f"{count} pods match, at most {limits.LOG_PODS} are read at once: narrow the selector")
+        fan_out = FanOut(deps, search, workload, self._worker_streams, stays=query.flag("stay"))
+        if request.upgrade:
+            return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), ""), needed)
+        response = StreamResponse(fan_out.run, content_type=JSON_LINES)
+        if accepts_stale(request):
+            response = with_staleness(response, deps.staleness_fn(), deps.store.revision)
+        return call.stream(response, needed)
+
+
+def _search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:
+    """Return what the parameters ask for. Raises BadRequest."""
+    if sum(bool(query.text(name)) for name in ("pod", "workload", "selector")) > 1:
+        raise BadRequest("at most one of pod, workload and selector may be given")
+    if query.text("level") not in ("", *LEVELS):
+        raise BadRequest(f"level={query.text('level')[:80]}: give one of {', '.join(LEVELS)}")
+    if len(query.text("match")) > _MATCH_CHARS:
+        raise BadRequest(f"match has more than {_MATCH_CHARS} characters: search for a part of it")
+    return LogSearch(
+        namespace=namespace,
+        namespace_uid="",
+        pod=query.text("pod"),
+        selector=str(selectors.parse_labels(query.text("selector"))),
+        container=query.text("container"),
+        all_containers=query.flag("allContainers"),
+        match=query.text("match"),
+        level=query.text("level"),
+        since=_since(query, now),
+        tail_lines=query.number("tailLines"),
+        previous=query.flag("previous"),
+        deleted=query.flag("deleted"),
+        follow=query.flag("follow") and not query.flag("previous"),
+    )
+
+
+def _since(query: Query, now: dt.datetime) -> float | None:
+    seconds, text = query.number("sinceSeconds"), query.text("sinceTime")
+    if not text:
+        return None if seconds is None else max(now.timestamp() - seconds, 0.0)
+    if seconds is not None:
+        raise BadRequest("at most one of sinceTime and sinceSeconds may be given")
+    with suppress(ValueError, OverflowError):
+        if (moment := dt.datetime.fromisoformat(text)).tzinfo is not None:
+            return min(max(moment.timestamp(), 0.0), now.timestamp() + limits.SECONDS_MAX)
+    raise BadRequest(f"sinceTime {text[:80]!r} is not a time such as 2024-01-31T12:00:00Z")
+
+
+async def _workload(call: Call, deps: ApiDeps, namespace: str) -> StoredObject:
+    text = call.request.query.text("workload")
+    given, _, name = text.partition("/")
+    kind = next((kinds.by_name(each) for each in _WORKLOADS if each.lower() == given.lower()), None)
+    if kind is None or not name:
+        raise BadRequest(f"workload={text[:80]}: give KIND/NAME with one of {', '.join(_WORKLOADS)}")
+    call.require(Attributes("get", kind.group, kind.plural, namespace=namespace, name=name))
+    return await _find(call, deps, kind.name, namespace, name)
+
+
+def _of_workload(search: LogSearch, workload: StoredObject) -> LogSearch:
+    kind, _, name = workload.key
+    if kind == "CronJob":
+        return msgspec.structs.replace(search, cron_job=name)
+    selector = selectors.of_workload(workload.obj.spec.selector)  # type: ignore[attr-defined]
+    if not selector.requirements:
+        raise BadRequest(f"{kind} {name} selects no pods by label")
+    return msgspec.structs.replace(search, selector=str(selector))
+
+
+async def _find(call: Call, deps: ApiDeps, kind: str, namespace: str, name: str) -> StoredObject:
+    """Return an object, after a read barrier if this master does not have it. Raises NotFound."""
+    if deps.store.view().stored(kind, namespace, name) is None and not accepts_stale(call.request):
+        await deps.store.read_barrier()
+    stored = deps.store.view().stored(kind, namespace, name)
+    if stored is None:
+        raise NotFound(f'{kinds.by_name(kind).plural} "{name[:253]}" not found')
+    return stored

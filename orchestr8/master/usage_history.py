@@ -1,0 +1,115 @@
+"""Serve /orchestr8/v1/usage: what nodes and pods used in the last 24 hours, asked of their workers each time.
+
+Paths and rights are those of metrics.k8s.io: ``nodes[/NAME]``, ``pods`` and ``namespaces/NAMESPACE/pods[/NAME]``.
+docs/logs-and-usage.md describes the answer.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import selectors
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.pods.pod import Pod
+from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import HttpError, Query, Response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.worker_answers import ask_worker
+from orchestr8.store.stored import StoredObject
+
+_SERIES = ("cpuCores", "memoryBytes", "diskBytes")
+_ANSWER_SECONDS = 15.0
+
+Item = dict[str, Any]
+
+
+class _History(msgspec.Struct, frozen=True):
+    """Holds one message of ``usage.history``."""
+
+    uid: str
+    start: int
+    series: tuple[tuple[int | float | None, ...], ...]
+
+
+async def answer(deps: ApiDeps, call: Call) -> Response:
+    if call.request.method != "GET":
+        raise HttpError(405, "MethodNotAllowed", "usage can only be read: use GET")
+    resource, namespace, name = _target(call.rest)
+    call.require(Attributes("get" if name else "list", "metrics.k8s.io", resource, namespace=namespace, name=name))
+    points, step = _resolution(call.request.query)
+    objects = _objects(deps, call.request.query, resource, namespace, name)
+    if len(objects) * points > limits.USAGE_HISTORY_POINTS:
+        asked = f"{len(objects)} {resource} with {points} points each are more than {limits.USAGE_HISTORY_POINTS}"
+        raise LimitExceeded(f"{asked}: give a longer step, fewer minutes or a labelSelector")
+    items: list[Item] = []
+    by_node: dict[str, dict[str, Item]] = defaultdict(dict)
+    for stored in objects:
+        obj, meta = stored.obj, stored.obj.metadata
+        node, uid = (obj.spec.node_name or "", meta.uid) if isinstance(obj, Pod) else (meta.name, "")
+        unknown = f"node {node} has not measured it yet" if node else "the pod has no node yet"
+        items.append({"name": meta.name, "namespace": meta.namespace, "node": node, "unknown": unknown})
+        if node:
+            by_node[node][uid] = items[-1]
+    async with trio.open_nursery() as nursery:
+        for node, of_node in by_node.items():
+            nursery.start_soon(_fill, deps, node, of_node, points, step)
+    return Response(body=msgspec.json.encode({"items": items}))
+
+
+def _target(rest: list[str]) -> tuple[str, str, str]:
+    """Return the resource, namespace and name that a path means."""
+    match rest:
+        case ["nodes" | "pods" as resource]:
+            return resource, "", ""
+        case ["nodes", name]:
+            return "nodes", "", name
+        case ["namespaces", namespace, "pods", *name_or_none] if namespace and len(name_or_none) <= 1:
+            return "pods", namespace, "".join(name_or_none)
+    raise NotFound("below /orchestr8/v1/usage are nodes[/NAME], pods and namespaces/NAMESPACE/pods[/NAME]")
+
+
+def _resolution(query: Query) -> tuple[int, int]:
+    """Return how many points are wanted, and the minutes of each."""
+    given = {"minutes": limits.USAGE_HISTORY_MINUTES, "step": 1}
+    for name in given:
+        if (number := query.number(name)) is not None:
+            if not 1 <= number <= limits.USAGE_HISTORY_MINUTES:
+                raise BadRequest(f"{name}={number}: give 1 to {limits.USAGE_HISTORY_MINUTES} minutes")
+            given[name] = number
+    return math.ceil(given["minutes"] / given["step"]), given["step"]
+
+
+def _objects(deps: ApiDeps, query: Query, resource: str, namespace: str, name: str) -> list[StoredObject]:
+    view, kind = deps.store.view(), "Pod" if resource == "pods" else "Node"
+    selector = selectors.parse_labels(query.text("labelSelector"))
+    if not name:
+        listed = view.stored_list(kind, namespace or None)
+    elif (stored := view.stored(kind, namespace, name)) is not None:
+        listed = [stored]
+    else:
+        raise NotFound(f'{resource} "{name[:253]}" not found')
+    return [stored for stored in listed if selector.matches(stored.obj.metadata.labels)]
+
+
+async def _fill(deps: ApiDeps, node: str, items: dict[str, Item], points: int, step: int) -> None:
+    """Put a node's series into the items, which are by uid, or else why they are unknown."""
+    params, why = {"uids": list(items), "points": points, "step_minutes": step}, f"node {node} answers too slowly"
+    with trio.move_on_after(_ANSWER_SECONDS):
+        try:
+            async with ask_worker(deps.sessions, node, "usage.history", params, _History) as histories:
+                async for history in histories:
+                    item = items.pop(history.uid, {})
+                    item.update(zip(_SERIES, history.series, strict=False), start=history.start, stepSeconds=60 * step)
+                    item.pop("unknown", None)
+            return
+        except Orchestr8Error as error:
+            why = error.message
+    for item in items.values():
+        item["unknown"] = why

@@ -1,0 +1,154 @@
+"""Remembers what this node and each of its pods used in the last 24 hours, and serves ``usage.history``.
+
+A ring has one slot a minute: the mean of the CPU and the peak of memory and disk among that minute's samples. A value
+takes two bytes, a float16 of cores or GiB, which is exact to one part in two thousand. So a pod takes less than 6 KB
+of memory and at most as much of the disk. The rings are saved every few minutes and when the agent stops; they are not
+replicated, and a pod's ring goes with the pod.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+import zlib
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.clock import Clock
+from orchestr8.errors import CorruptState
+from orchestr8.logs import get_logger
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.wakeup import next_tick
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+
+FILE = "usage-history"
+NODE = ""  # in the place of a pod's uid
+_SLOTS = limits.USAGE_HISTORY_MINUTES
+_GIB = 1 << 30
+_FLOAT16_MAX = 65_504.0
+_UNKNOWN = struct.pack("<e", math.nan)
+_SAVE_SECONDS = 300.0
+_LAST_SAVE_SECONDS = 2.0
+
+Series = list[float | None]
+
+
+class Ring(msgspec.Struct, array_like=True, gc=False):
+    """Holds a day of rows: cores, then amounts in GiB. ``minute`` is that of the newest row, counted from the epoch;
+    ``samples`` is how many went into it."""
+
+    slots: bytearray
+    minute: int = 0
+    samples: int = 0
+
+    @classmethod
+    def of_columns(cls, count: int) -> Ring:
+        return cls(bytearray(_UNKNOWN * (count * _SLOTS)))
+
+    @property
+    def columns(self) -> int:
+        return len(self.slots) // (len(_UNKNOWN) * _SLOTS)
+
+    def add(self, minute: int, cores: float, *amounts_bytes: int) -> None:
+        row = struct.Struct(f"<{self.columns}e")
+        if minute != self.minute:
+            # Minutes without a sample are unknown. After the clock was put back, so are those that lie ahead now.
+            first, last = (self.minute + 1, minute) if minute > self.minute else (minute + 1, self.minute)
+            for slot in (each % _SLOTS for each in range(max(first, last - _SLOTS + 1), last + 1)):
+                self.slots[slot * row.size : (slot + 1) * row.size] = _UNKNOWN * self.columns
+            self.minute, self.samples = minute, 0
+        offset, values = minute % _SLOTS * row.size, [cores, *(amount / _GIB for amount in amounts_bytes)]
+        if self.samples:
+            mean, *peaks = row.unpack_from(self.slots, offset)
+            values = [mean + (cores - mean) / (self.samples + 1), *map(max, peaks, values[1:])]
+        row.pack_into(self.slots, offset, *(min(value, _FLOAT16_MAX) for value in values))
+        self.samples += 1
+
+    def read(self, first_minute: int, points: int, step_minutes: int) -> list[Series]:
+        """Return the cores and each amount in bytes, a point for every ``step_minutes``. None is unknown."""
+        columns = self.columns
+        values = struct.unpack(f"<{columns * _SLOTS}e", self.slots)
+        series: list[Series] = [[] for _ in range(columns)]
+        for start in range(first_minute, first_minute + points * step_minutes, step_minutes):
+            minutes = range(max(start, self.minute - _SLOTS + 1), min(start + step_minutes, self.minute + 1))
+            rows = [row for minute in minutes if not math.isnan(values[row := minute % _SLOTS * columns])]
+            series[0].append(round(sum(values[row] for row in rows) / len(rows), 5) if rows else None)
+            for column in range(1, columns):
+                series[column].append(int(max(values[row + column] for row in rows) * _GIB) if rows else None)
+        return series
+
+
+class HistoryParams(msgspec.Struct, frozen=True):
+    """Holds the params of ``usage.history``. ``uids`` are those of pods; an empty one stands for the node."""
+
+    uids: tuple[str, ...]
+    points: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
+    step_minutes: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
+
+
+class UsageHistory:
+    """Holds the rings, by the uids that pods have on this node."""
+
+    def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
+        self._host = host
+        self._clock = clock
+        self._assignments = assignments
+        self._rings: dict[str, Ring] = {}
+        self.service = RpcService(streams={"usage.history": self._serve}, roles=(MASTERS,))
+
+    def add(self, report: Mapping[str, Any], disk_bytes: int) -> None:
+        """Take one report of usage.py."""
+        minute, assigned = int(report["at"] // 60), self._assignments().pods()
+        self._rings = {uid: ring for uid, ring in self._rings.items() if uid == NODE or uid in assigned}
+        self._add(NODE, minute, report["cpu_nanocores"], (report["memory_bytes"], disk_bytes))
+        for uid, containers in report["pods"]:
+            if uid in assigned:
+                _, nanocores, memory_bytes = zip(*containers, strict=True)
+                self._add(uid, minute, sum(nanocores), (sum(memory_bytes),))
+
+    def _add(self, uid: str, minute: int, nanocores: int, amounts_bytes: Sequence[int]) -> None:
+        if uid not in self._rings:
+            self._rings[uid] = Ring.of_columns(1 + len(amounts_bytes))
+        self._rings[uid].add(minute, nanocores / 1e9, *amounts_bytes)
+
+    async def load(self) -> None:
+        """Read what was saved. A damaged file is an empty history."""
+        try:
+            if data := await self._host.load(FILE):
+                self._rings = msgspec.msgpack.decode(zlib.decompress(data), type=dict[str, Ring])
+        except (zlib.error, msgspec.DecodeError, CorruptState, OSError) as error:
+            get_logger().warning("the history of usage cannot be read and begins anew", why=str(error))
+
+    async def save_periodically(self) -> None:
+        try:
+            while True:
+                await trio.sleep_until(next_tick(_SAVE_SECONDS))
+                await self._save()
+        finally:
+            with trio.CancelScope(shield=True, relative_deadline=_LAST_SAVE_SECONDS):
+                await self._save()
+
+    async def _save(self) -> None:
+        if not self._rings:
+            return
+        try:
+            await self._host.save(FILE, zlib.compress(msgspec.msgpack.encode(self._rings), level=1))
+        except VolumeFailed as error:
+            get_logger().info("the history of usage cannot be saved at the moment", why=error.message)
+
+    async def _serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        """Send a message for each of the uids that has a ring. Its last point has the current minute."""
+        asked = msgspec.convert(params, HistoryParams)
+        minute = int(self._clock.now().timestamp() // 60)
+        first = (minute // asked.step_minutes + 1 - asked.points) * asked.step_minutes
+        rings = {self._assignments().api_uid(uid): ring for uid, ring in self._rings.items()}
+        for uid in asked.uids:
+            if uid in rings:
+                series = rings[uid].read(first, asked.points, asked.step_minutes)
+                await stream.send({"uid": uid, "start": first * 60, "series": series})

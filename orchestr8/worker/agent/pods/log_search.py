@@ -1,0 +1,198 @@
+"""Serves ``pod.log_lines``: searches the logs of all pods here that a master asks for, and merges what is found.
+
+Only lines that pass the search leave the node. While the master follows, pods and restarted containers join as they
+start; when it closes its half of the stream, the containers that are being read are read to their end.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.pods.log_lines import Line, LineReader, LogSearch, Note, Source, default_container
+from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.rpc.log_merge import LogMerger, MergeSource
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog
+from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.runtime.base import ContainerNotFound, ContainerPhase, LogOptions
+
+_LOOK_SECONDS = 0.25  # for new containers, while somebody follows
+_MICROSECOND = 1e-6
+
+
+@dataclass(frozen=True, slots=True)
+class _Log:
+    """Holds one log to read. ``tail_lines`` is None for all of it."""
+
+    source: Source
+    open: Callable[[LogOptions], AbstractAsyncContextManager[AsyncIterator[bytes]]]
+    tail_lines: int | None
+
+
+def log_search_service(context: AgentContext, tasks: Mapping[str, PodTask], deleted: DeletedLogs) -> RpcService:
+    async def serve(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        await _Search(context, tasks, deleted, msgspec.convert(params, LogSearch), stream).run()
+
+    return RpcService(streams={"pod.log_lines": serve}, roles=(MASTERS,))
+
+
+class _Search:
+    def __init__(
+        self,
+        context: AgentContext,
+        tasks: Mapping[str, PodTask],
+        deleted: DeletedLogs,
+        search: LogSearch,
+        stream: MessageStream,
+    ) -> None:
+        self._context = context
+        self._tasks = tasks
+        self._deleted = deleted
+        self._search = search
+        self._stream = stream
+        self._is_wanted = search.pod_filter()
+        self._merger = LogMerger(hold_seconds=0.0)  # the master holds them
+        self._known: set[str] = set()  # ids of containers that are read, were read, or are not to be
+
+    async def run(self) -> None:
+        notes: list[Note] = []
+        kept = await self._deleted.of_namespace(self._search.namespace_uid) if self._search.deleted else []
+        logs = [*self._of_deleted(kept, notes), *self._at_start(notes)]
+        await self._announce(*notes)  # even none: the master learns that this node has begun
+        async with trio.open_nursery() as nursery:
+            for log in logs:
+                nursery.start_soon(self._read, log, self._merger.add(is_behind=True))
+            nursery.start_soon(self._merger.run, self._send, lambda: self._stream.send({"live": True}))
+            if self._search.follow and not self._search.previous:
+                await self._follow(nursery)
+            self._merger.finish()
+
+    async def _follow(self, nursery: trio.Nursery) -> None:
+        goes_on = True
+        while goes_on:
+            with trio.move_on_after(_LOOK_SECONDS):
+                async for _ in self._stream:
+                    pass
+                goes_on = False
+            for log in self._started_since():
+                nursery.start_soon(self._read, log, self._merger.add(is_behind=False))
+
+    # -- which logs -------------------------------------------------------------------------------------------
+
+    def _containers(self) -> Iterator[tuple[PodTask, str]]:
+        """Yield the wanted containers of the pods that are assigned to this node."""
+        search, assignments = self._search, self._context.assignments()
+        if assignments.namespace_uid(search.namespace) not in ("", search.namespace_uid):
+            return  # this node has not heard yet that the namespace was deleted and made anew
+        for task in self._tasks.values():
+            pod = task.pod
+            is_here = task.name.namespace == search.namespace and not task.is_abandoned
+            if is_here and self._is_wanted(task.name.name, pod.metadata.labels):
+                default = default_container(pod)
+                yield from (
+                    (task, each.name) for each in pod.spec.all_containers if search.wants_container(each.name, default)
+                )
+
+    def _at_start(self, notes: list[Note]) -> Iterator[_Log]:
+        search = self._search
+        for task, name in self._containers():
+            runs = _runs(task, name)
+            self._known.update(runs)
+            made = task.pod.metadata.creation_timestamp
+            is_new = search.new_since is not None and made is not None and made.timestamp() >= search.new_since
+            where = f"container {name!r} in pod {task.name.name!r}"
+            if len(runs) > search.previous:
+                yield self._log(task, name, runs[-2 if search.previous else -1], None if is_new else search.tail_lines)
+            elif search.previous:
+                notes.append(Note(f"previous terminated {where} not found", BadRequest.code))
+            elif not (search.follow or task.is_ending or task.status.has_finished):
+                notes.append(Note(f"{where} is waiting to start", BadRequest.code))
+
+    def _started_since(self) -> list[_Log]:
+        runs = {run: (task, name) for task, name in self._containers() for run in _runs(task, name)}
+        logs = [self._log(task, name, run, None) for run, (task, name) in runs.items() if run not in self._known]
+        self._known = set(runs)
+        return logs
+
+    def _log(self, task: PodTask, container: str, container_id: str, tail_lines: int | None) -> _Log:
+        source = Source(task.name.name, container, self._context.settings.node_name)
+        return _Log(source, lambda options: self._context.runtime.logs(container_id, options), tail_lines)
+
+    def _of_deleted(self, kept: list[DeletedPod], notes: list[Note]) -> Iterator[_Log]:
+        search, node = self._search, self._context.settings.node_name
+        readable = {task.name.uid for task, _ in self._containers() if task.observed.containers}
+        pods = [pod for pod in kept if pod.uid not in readable and self._is_wanted(pod.name, pod.labels)]
+        if len(pods) > limits.DELETED_LOGS_READ:
+            shown = f"the last {limits.DELETED_LOGS_READ} of {len(pods)} deleted pods of node {node} are read"
+            notes.append(Note(f"{shown}: name a pod or narrow the selector for others"))
+        for pod in pods[: limits.DELETED_LOGS_READ]:
+            for log in pod.logs:
+                if log.previous == search.previous and search.wants_container(log.container, pod.default_container):
+                    yield self._kept_log(pod, log)
+
+    def _kept_log(self, pod: DeletedPod, log: KeptLog) -> _Log:
+        source = Source(pod.name, log.container, self._context.settings.node_name, deleted=True)
+        return _Log(source, lambda _: contextlib.aclosing(self._deleted.read(pod, log)), self._search.tail_lines)
+
+    # -- reading ----------------------------------------------------------------------------------------------
+
+    async def _read(self, log: _Log, source: MergeSource) -> None:
+        await self._announce(log.source)
+        try:
+            await self._read_lines(log, source)
+        except ContainerNotFound:
+            pass  # it was removed in this moment
+        except (Orchestr8Error, OSError) as error:
+            where = f"{log.source.pod}/{log.source.container}"
+            await self._announce(Note(f"the log of {where} cannot be read: {error}", Orchestr8Error.code))
+        finally:
+            self._merger.remove(source)
+
+    async def _read_lines(self, log: _Log, source: MergeSource) -> None:
+        search, tail_lines, since, skipped = self._search, log.tail_lines, self._search.since, 0
+        if (last := search.after.get(f"{log.source.pod}/{log.source.container}")) is not None:
+            tail_lines, since = None, last + _MICROSECOND
+        moment = dt.datetime.fromtimestamp(since, dt.UTC) if since is not None else None
+        if tail_lines is not None and (log.source.deleted or (tail_lines and (search.match or search.level))):
+            # Counting first reads the log twice, but holds none of it in memory.
+            tail_lines, skipped = None, max(await self._count(log, since, moment) - tail_lines, 0)
+        follow = search.follow and not search.previous
+        options = LogOptions(follow=follow, marks_end=True, tail_lines=tail_lines, since=moment, timestamps=True)
+        reader = LineReader(search, log.source.pod, log.source.container, since)
+        async with log.open(options) as pieces:
+            async for piece in pieces:
+                lines = reader.feed(piece)
+                await self._merger.put(source, lines[skipped:])
+                skipped = max(skipped - len(lines), 0) if piece else 0
+                if not piece:
+                    self._merger.caught_up(source)
+        await self._merger.put(source, reader.flush()[skipped:])
+
+    async def _count(self, log: _Log, since: float | None, moment: dt.datetime | None) -> int:
+        reader, count = LineReader(self._search, log.source.pod, log.source.container, since), 0
+        async with log.open(LogOptions(since=moment, timestamps=True)) as pieces:
+            async for piece in pieces:
+                count += len(reader.feed(piece))
+        return count + len(reader.flush())
+
+    async def _send(self, lines: list[Line]) -> None:
+        await self._stream.send({"lines": [list(line) for line in lines]})
+
+    async def _announce(self, *events: Source | Note) -> None:
+        await self._stream.send({"events": msgspec.to_builtins(events)})
+
+
+def _runs(task: PodTask, container: str) -> list[str]:
+    """Return the ids of a container's attempts that were started, the newest last."""
+    attempts = task.observed.containers.get(container, ())
+    return [state.id for state in attempts if state.phase is not ContainerPhase.CREATED]
