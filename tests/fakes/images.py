@@ -41,6 +41,7 @@ class FakeImages:
         self.here: dict[str, Image] = {}
         self.registry: set[str] | None = None
         self.logins: dict[str, PullCredentials] = {}
+        self.tags: dict[str, str] = {}  # digests at the registry
         self.stalled: set[str] = set()
         self.pulled: list[tuple[str, PullCredentials | None]] = []
         self.used: set[str] = set()
@@ -75,6 +76,12 @@ class FakeImages:
         if reference not in self.here:
             self.add(reference)
         return self.here[reference]
+
+    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
+        await self._verb("tag_digest")
+        if reference not in self.tags:
+            raise ImagePullFailed("the registry answers 404")
+        return self.tags[reference]
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._verb("tag_image")

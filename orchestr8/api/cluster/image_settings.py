@@ -51,6 +51,9 @@ class ImageSettings(ApiStruct, frozen=True, kw_only=True):
     maximum_unused_seconds: Annotated[
         Int64, about("Images unused for so long go whatever the disk; default 0: they stay.", zero_matters=True)
     ] = 0
+    check_for_newer: Annotated[
+        bool, about("Whether nodes ask registries every six hours for newer images with their pods' tags.")
+    ] = False
 
 
 # A host with a dot, a port, or the name localhost, as references have it; then perhaps a path.

@@ -85,6 +85,14 @@ class ContainerImage(ApiStruct, frozen=True, kw_only=True):
     size_bytes: Annotated[Int64 | None, about("Size in bytes.")] = None
 
 
+class NewestImage(ApiStruct, frozen=True, kw_only=True):
+    """A NewestImage is what a tag of the node's pods stands for at its registry."""
+
+    name: Annotated[str, about("Complete name of the image, with its tag.")] = ""
+    digests: Annotated[tuple[str, ...], about("The registry's digest, then others of the same image.")] = ()
+    error: Annotated[str, about("Why the registry has named none.")] = ""
+
+
 class NodeSwapStatus(ApiStruct, frozen=True, kw_only=True):
     """NodeSwapStatus describes the swap space of a node."""
 
@@ -133,6 +141,7 @@ class NodeStatus(ApiStruct, frozen=True, kw_only=True):
     devices: Annotated[dict[str, tuple[str, ...]], about("The node's own devices, by their extended resource.")] = {}
     features: Annotated[NodeFeatures | None, about("What the runtime can do.")] = None
     images: Annotated[tuple[ContainerImage, ...], about("Images on the node.")] = ()
+    newest_images: Annotated[tuple[NewestImage, ...], about("What registries have now, if nodes are to ask.")] = ()
     node_info: Annotated[NodeSystemInfo | None, about("Versions and identities.")] = None
     overlay: Annotated[NodeOverlay | None, about("The node's part in the network between nodes.")] = None
     phase: Annotated[str | None, about("Phase of the node.")] = None

@@ -45,6 +45,7 @@ from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollect
 from orchestr8.worker.agent.images.loaded_blobs import blob_service
 from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.agent.images.manager import ImageManager
+from orchestr8.worker.agent.images.newest import NewestImages
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.masters.session import Session
@@ -169,12 +170,14 @@ async def run_on(
         return await deleted_logs.free() or await image_keeper.free(missing_bytes)
 
     pressure: EvictionManager = EvictionManager(context, offered, collect=free_disk, on_change=status_due.set)
+    newest = NewestImages(runtime.images, assignments, on_change=status_due.set)
     status = NodeStatusManager(
         context,
         devices,
         node_ips=network.node_ips,
         pressures=lambda: pressure.conditions,
         network=lambda: fitness.with_findings(network.report()),
+        newest=newest.report,
         woken=status_due,
     )
     tokens, folders = PodCredentials(host, clock, connection), FolderCleanup(context)
@@ -216,6 +219,7 @@ async def run_on(
                 status.compare(own)
             network.changed()
             image_keeper.settings_changed()
+            newest.changed.set()
             loader.changed()
             services_due.set()
             policies.changed()
@@ -290,6 +294,7 @@ async def run_on(
         nursery.start_soon(runtime_events.follow_events, runtime, tasks)
         nursery.start_soon(runtime_events.list_periodically, runtime, clock, tasks, pods.handle_unknown_sandbox)
         nursery.start_soon(loader.run)
+        nursery.start_soon(newest.run)
         nursery.start_soon(session.run)
         nursery.start_soon(pods.adopt_running_pods)
         with trio.move_on_after(_PATIENCE_SECONDS):

@@ -210,6 +210,11 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         secret = self.objects.get(("Secret", namespace, name))
         return secret if isinstance(secret, Secret) else None
 
+    def pull_secrets(self, pod: Pod) -> list[Secret]:
+        """Return the pod's pull secrets that exist."""
+        found = (self.secret(pod.metadata.namespace, each.name) for each in pod.spec.image_pull_secrets if each.name)
+        return [secret for secret in found if secret is not None]
+
     def claim(self, namespace: str, name: str) -> PersistentVolumeClaim | None:
         claim = self.objects.get(("PersistentVolumeClaim", namespace, name))
         return claim if isinstance(claim, PersistentVolumeClaim) else None

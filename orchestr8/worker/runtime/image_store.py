@@ -103,6 +103,10 @@ class ImageStore(Protocol):
         """
         ...
 
+    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
+        """Return the digest that the registry has for this tag now, and pull nothing. Raise ImagePullFailed."""
+        ...
+
     async def tag(self, reference: str, name: str, tag: str) -> None:
         """Give an image that is here another name. An image that has this name loses it."""
         ...

@@ -18,6 +18,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 import trio
 
+from orchestr8.api.images.names import parse
+from orchestr8.worker.runtime import registry_tags
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient, error_message, open_answer
 from orchestr8.worker.runtime.image_store import (
@@ -111,6 +113,7 @@ class PodmanImages:
         self._client = client
         self._files = RegistryFiles()
         self._folder = ""
+        self._insecure: tuple[str, ...] = ()
 
     async def find(self, reference: str) -> Image | None:
         try:
@@ -138,6 +141,14 @@ class PodmanImages:
         if pulled is None:
             raise ImagePullFailed(f"cannot pull {reference}: the registry answered, but the image is not here")
         return pulled
+
+    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
+        image = parse(reference)
+        insecure = any(f"{image.name}/".startswith(f"{prefix}/") for prefix in self._insecure)
+        return await trio.to_thread.run_sync(
+            lambda: registry_tags.tag_digest(image, login, self._files.authorities(image.registry), insecure=insecure),
+            abandon_on_cancel=True,
+        )
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._client.call("POST", f"{_path(reference)}/tag", {"repo": name, "tag": tag})
@@ -169,6 +180,7 @@ class PodmanImages:
 
         Podman reads the authorities at each pull, but the list of insecure registries only when the service is told to.
         """
+        self._insecure = registries.insecure
         if await trio.to_thread.run_sync(self._files.set, registries):
             await reload_registries(self._socket_path)
 

@@ -30,7 +30,7 @@ _OTHERS = (
 )  # kubectl has no types of its own for their kinds
 STORED = [kind for kind in kinds.KINDS if kind.stored and not kind.api_version.startswith(_OTHERS)]
 TARGETS, PATCHES, DEPTH = 12, 3, 7
-PASSED_OVER = ("apiVersion", "kind", "managedFields", "overlay")  # the last is ours alone
+PASSED_OVER = ("apiVersion", "kind", "managedFields", "newestImages", "overlay")  # the last two are ours alone
 TEXTS = ("a", "b", "c", "d")
 SCALARS: dict[str, tuple[Any, ...]] = {
     "integer": (1, 2, 3),

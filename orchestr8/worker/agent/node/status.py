@@ -15,6 +15,7 @@ from orchestr8.api import codec
 from orchestr8.api.cluster.node import (
     ContainerImage,
     DaemonEndpoint,
+    NewestImage,
     Node,
     NodeAddress,
     NodeCondition,
@@ -53,7 +54,8 @@ class NodeStatusManager:
     """Makes the Node object that this node registers, and reports its status from then on.
 
     ``node_ips()``: the host's own addresses. ``pressures()``: the present pressure conditions. ``network()``: the
-    report of the node's network. ``woken``: set by whoever changes one of these.
+    report of the node's network. ``newest(images)``: what registries have. ``woken``: set by whoever changes one of
+    these.
     """
 
     def __init__(
@@ -63,6 +65,7 @@ class NodeStatusManager:
         node_ips: Callable[[], tuple[str, ...]],
         pressures: Callable[[], frozenset[str]],
         network: Callable[[], NodeNetworkReport],
+        newest: Callable[[Sequence[Image]], tuple[NewestImage, ...]],
         woken: Wakeup,
     ) -> None:
         self._context = context
@@ -70,6 +73,7 @@ class NodeStatusManager:
         self._node_ips = node_ips
         self._pressures = pressures
         self._network = network
+        self._newest = newest
         self._woken = woken
         self._runtime_version = ""
         self._status = NodeStatus()
@@ -131,6 +135,7 @@ class NodeStatusManager:
             nodes=context.assignments().settings().spec.nodes,
             devices=self._devices.unit_ids(),
             network=self._network(),
+            newest=self._newest(self._images),
             runtime_version=self._runtime_version,
             runtime_problem="podman does not answer" if silent else "",
             stopping=self._stopping,
@@ -167,6 +172,7 @@ def node_status(
     nodes: NodeSettings,
     devices: Mapping[str, tuple[str, ...]],
     network: NodeNetworkReport = NO_NETWORK_REPORT,
+    newest: tuple[NewestImage, ...] = (),
     runtime_version: str,
     runtime_problem: str,
     stopping: bool = False,
@@ -193,6 +199,7 @@ def node_status(
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
         declared_features=(CLAIMS_FEATURE,),
         devices=dict(devices),
+        newest_images=newest,
         overlay=network.overlay,
         node_info=NodeSystemInfo(
             architecture=facts.architecture,

@@ -230,7 +230,7 @@ class ImageStep:
     async def _ensure(self, pod: Pod, name: str, image: str, policy: str, had_it: bool) -> ObservedChange | None:
         """Bring one image to the node. Return the problem, or None when the image is here now."""
         try:
-            if await self._images.ensure(image, policy, self._secrets(pod), had_it=had_it) == "here":
+            if await self._images.ensure(image, policy, self._assignments().pull_secrets(pod), had_it=had_it) == "here":
                 message = f'Container image "{image}" already present on machine'
             else:
                 message = await self._pull(pod, name, image, policy)
@@ -266,7 +266,7 @@ class ImageStep:
                 tell_at = now + 2 * (now - began)
                 self._event(pod, "Normal", "Pulling", f'Pulling image "{image}": {text}', name)
 
-        secrets = self._secrets(pod)
+        secrets = self._assignments().pull_secrets(pod)
         self._tell_missing(pod, name, secrets)
         pulled = await self._images.pull(image, policy, secrets, tell)
         took = clock.monotonic_seconds() - began
@@ -274,12 +274,6 @@ class ImageStep:
             f'Successfully pulled image "{image}" in {pulled.seconds:.3f}s ({took:.3f}s including waiting).'
             f" Image size: {pulled.image.size_bytes} bytes."
         )
-
-    def _secrets(self, pod: Pod) -> list[Secret]:
-        """Return the pod's pull secrets that exist."""
-        find = self._assignments().secret
-        found = (find(pod.metadata.namespace, each.name) for each in pod.spec.image_pull_secrets if each.name)
-        return [secret for secret in found if secret is not None]
 
     def _tell_missing(self, pod: Pod, container: str, secrets: Sequence[Secret]) -> None:
         found = {secret.metadata.name for secret in secrets}

@@ -56,7 +56,7 @@ def test_messages_are_those_that_kubectl_encodes() -> None:
 
 
 # What only our own nodes say, and they say it in JSON.
-NOT_IN_KUBERNETES = {("NodeStatus", "devices"), ("NodeStatus", "overlay")}
+NOT_IN_KUBERNETES = {("NodeStatus", "devices"), ("NodeStatus", "newestImages"), ("NodeStatus", "overlay")}
 FORMS = {
     "string": "text",
     "integer": "integer",

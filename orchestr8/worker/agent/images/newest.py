@@ -1,0 +1,99 @@
+"""Find out what the tags of this node's pods stand for at their registries, if ClusterSettings ask for it.
+
+The node asks, because it has the pull secrets, the mirrors and the way to the registry. It only reports: the masters
+compare with what runs (master/problems/ageing.py), and nothing is pulled or restarted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import NewestImage
+from orchestr8.api.images.names import InvalidImageName, Reference, parse
+from orchestr8.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.images.registries import PullSource, pull_sources
+from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageStore
+
+CHECK_SECONDS = 6 * 3600.0
+RETRY_SECONDS = 900.0
+_ANSWER_SECONDS = 90.0
+_TAGS_MAX = 200
+_ERROR_CHARS = 200
+
+
+class NewestImages:
+    """Asks for each tag when a pod first names it, and then every six hours. Set ``changed`` with the assignments."""
+
+    def __init__(
+        self, store: ImageStore, assignments: Callable[[], Assignments], on_change: Callable[[], None]
+    ) -> None:
+        self.changed = Wakeup()
+        self._store = store
+        self._assignments = assignments
+        self._on_change = on_change
+        self._known: dict[Reference, tuple[float, NewestImage]] = {}  # when to ask again, and the last answer
+
+    def report(self, here: Sequence[Image]) -> tuple[NewestImage, ...]:
+        """Return the answers. An image of several architectures has two digests: each of those here counts."""
+        own = {name.partition("@")[2]: image.digest for image in here for name in image.names}
+        return tuple(
+            msgspec.structs.replace(
+                each, digests=tuple(dict.fromkeys((*each.digests, *filter(None, map(own.get, each.digests)))))
+            )
+            for _, each in self._known.values()
+        )
+
+    async def run(self) -> None:
+        while True:
+            wanted = tags_to_check(self._assignments())
+            for gone in self._known.keys() - wanted.keys():
+                del self._known[gone]
+                self._on_change()
+            for reference, sources in wanted.items():
+                if reference not in self._known or self._known[reference][0] <= trio.current_time():
+                    answer = await self._ask(reference, sources)
+                    due_at = trio.current_time() + (RETRY_SECONDS if answer.error else CHECK_SECONDS)
+                    self._known[reference] = (due_at, answer)
+                    self._on_change()
+            with trio.move_on_at(min((due_at for due_at, _ in self._known.values()), default=float("inf"))):
+                await self.changed.wait()
+
+    async def _ask(self, reference: Reference, sources: Sequence[PullSource]) -> NewestImage:
+        error = f"no answer within {_ANSWER_SECONDS:.0f} s"
+        with trio.move_on_after(_ANSWER_SECONDS):
+            for name, login, _ in sources:
+                try:
+                    digest = await self._store.tag_digest(f"{name}:{reference.tag}", login=login)
+                except ImagePullFailed as failure:
+                    error = failure.message
+                else:
+                    return NewestImage(name=reference.exact, digests=(digest,))
+        return NewestImage(name=reference.exact, error=error[:_ERROR_CHARS])
+
+
+def tags_to_check(assignments: Assignments) -> dict[Reference, tuple[PullSource, ...]]:
+    """Return where to ask for each tag that comes from a registry."""
+    settings = assignments.settings().spec
+    if not settings.images.check_for_newer:
+        return {}
+    loaded = {name for image in assignments.loaded_images() for name in image.spec.names}
+    tags: dict[Reference, tuple[PullSource, ...]] = {}
+    for pod in assignments.pods().values():
+        for container in (*pod.spec.init_containers, *pod.spec.containers):
+            try:
+                reference = parse(container.image or "")
+            except InvalidImageName:
+                continue
+            is_local = (
+                reference.registry == "localhost" or reference.exact in loaded or container.image_pull_policy == "Never"
+            )
+            if not (reference.digest or is_local or len(tags) >= _TAGS_MAX):
+                sources = pull_sources(
+                    reference, assignments.pull_secrets(pod), settings.registries, assignments.secret
+                )
+                tags[reference] = tuple(dict.fromkeys((*tags.get(reference, ()), *sources)))
+    return tags

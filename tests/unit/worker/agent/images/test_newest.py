@@ -1,0 +1,52 @@
+"""A node asks for a tag at once and then every six hours, sooner after a failure, and only if it is told to."""
+
+from __future__ import annotations
+
+import random
+from types import SimpleNamespace
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.image_settings import ImageSettings
+from orchestr8.api.cluster.settings import ClusterSettings, ClusterSettingsSpec
+from orchestr8.api.pods.pod import Pod
+from orchestr8.names import NameGenerator
+from orchestr8.worker.agent.images.newest import CHECK_SECONDS, RETRY_SECONDS, NewestImages, tags_to_check
+from orchestr8.worker.runtime.image_store import Image
+from tests.fakes.images import FakeImages
+
+WEB = "docker.io/library/web:1"
+
+
+def _assignments(check=True):
+    images = ("web:1", f"web:2@sha256:{'0' * 64}", "localhost/own:1", "NO NAME")
+    pod = msgspec.convert({"spec": {"containers": [{"name": "c", "image": each} for each in images]}}, Pod)
+    settings = ClusterSettings(spec=ClusterSettingsSpec(images=ImageSettings(check_for_newer=check)))
+    return SimpleNamespace(
+        settings=lambda: settings, loaded_images=list, pods=lambda: {"u": pod}, pull_secrets=lambda _: [], secret=None
+    )
+
+
+def test_only_tags_of_registries_are_asked_for_and_only_on_request():
+    assert [each.exact for each in tags_to_check(_assignments())] == [WEB]
+    assert tags_to_check(_assignments(check=False)) == {}
+
+
+async def test_when_it_asks_and_what_it_reports(autojump_clock, nursery):
+    asked = []
+
+    async def verb(_name):
+        asked.append(trio.current_time())
+
+    store = FakeImages(verb, NameGenerator(random.Random(1)))
+    newest = NewestImages(store, _assignments, on_change=lambda: None)
+    nursery.start_soon(newest.run)
+    await trio.sleep(1)
+    assert [(each.digests, each.error) for each in newest.report([])] == [((), "the registry answers 404")]
+    store.tags[WEB] = "sha256:list"
+    newest.changed.set()
+    await trio.sleep(RETRY_SECONDS + CHECK_SECONDS)
+    assert asked == [0, RETRY_SECONDS, RETRY_SECONDS + CHECK_SECONDS]
+    here = Image(id="i", names=(WEB, "docker.io/library/web@sha256:list"), size_bytes=1, digest="sha256:amd64")
+    assert [each.digests for each in newest.report([here])] == [("sha256:list", "sha256:amd64")]

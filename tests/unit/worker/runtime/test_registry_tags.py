@@ -1,0 +1,94 @@
+"""A tag's digest is had from a registry that wants a token, as public ones do. tests/cluster/images has a real one."""
+
+from __future__ import annotations
+
+import base64
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+
+from orchestr8.api.images.names import parse
+from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials
+from orchestr8.worker.runtime.registry_tags import tag_digest
+
+DIGEST = "sha256:" + "ab" * 32
+LOGIN = PullCredentials(username="ann", password="pä:ss")
+
+
+class _Handler(BaseHTTPRequestHandler):
+    def do_HEAD(self):
+        if self.headers["authorization"] != "Bearer repository:shop/web:pull":
+            realm = self.server.realm or f"http://{self.headers['host']}/token?a=b"
+            self._send(401, {"www-authenticate": f'Bearer realm="{realm}",service="lab, east"'})
+        else:
+            digests = {"1": DIGEST, "odd": "<b>"}
+            tag = self.path.removeprefix("/v2/shop/web/manifests/")
+            self._send(200 if tag in digests else 404, {"docker-content-digest": digests.get(tag, "")})
+
+    def do_GET(self):
+        is_known = self.headers["authorization"] == f"Basic {base64.b64encode('ann:pä:ss'.encode()).decode()}"
+        self._token(parse_qs(urlsplit(self.path).query), is_known, "token")
+
+    def do_POST(self):
+        form = parse_qs(self.rfile.read(int(self.headers["content-length"])).decode())
+        self._token(form, form["refresh_token"] == ["kept"], "access_token")
+
+    def _token(self, asked, is_known, key):
+        self._send(200 if is_known and asked["service"] == ["lab, east"] else 401, {})
+        self.wfile.write(json.dumps({key: asked["scope"][0]}).encode())
+
+    def _send(self, status, headers):
+        self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.end_headers()
+
+    def handle_one_request(self):
+        if self.rfile.peek(1).startswith(b"\x16"):  # TLS is tried first
+            self.close_connection = True
+        else:
+            super().handle_one_request()
+
+    def log_message(self, *_):
+        """Log nothing."""
+
+
+@pytest.fixture
+def registry():
+    with HTTPServer(("127.0.0.1", 0), _Handler) as server:
+        server.realm = ""
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield server
+        server.shutdown()
+
+
+def _digest(registry, tag="1", login=LOGIN, insecure=True):
+    return tag_digest(parse(f"127.0.0.1:{registry.server_port}/shop/web:{tag}"), login, (), insecure=insecure)
+
+
+@pytest.mark.parametrize("login", [LOGIN, PullCredentials(identity_token="kept")])
+def test_a_login_is_changed_for_a_token(registry, login):
+    assert _digest(registry, login=login) == DIGEST
+
+
+@pytest.mark.parametrize(
+    ("how", "words"),
+    [
+        ({"login": None}, "answers 401"),
+        ({"tag": "2"}, "answers 404"),
+        ({"tag": "odd"}, "names no digest"),
+        ({"insecure": False}, "cannot be asked"),
+    ],
+)
+def test_what_goes_wrong_is_named(registry, how, words):
+    with pytest.raises(ImagePullFailed, match=words):
+        _digest(registry, **how)
+
+
+def test_a_token_comes_from_the_web_only(registry, tmp_path):
+    registry.realm = (tmp_path / "token").as_uri()
+    with pytest.raises(ImagePullFailed, match="without TLS"):
+        _digest(registry)
