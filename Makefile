@@ -95,7 +95,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
 # Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
@@ -110,9 +110,9 @@ test-packages: .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tm
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
 
-# The newest that conda-forge has: Kubernetes' own servers, Docker Compose, and Prometheus (Debian's is too old).
+# The newest that conda-forge has: Kubernetes' own servers, Docker Compose, k9s, and Prometheus (Debian's is too old).
 kubernetes-server: .tmp/kubernetes-server
-.tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
+.tmp/k9s .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
 	@rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@

@@ -77,7 +77,7 @@ class FakeImages:
             self.add(reference)
         return self.here[reference]
 
-    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
+    async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         await self._verb("tag_digest")
         if reference not in self.tags:
             raise ImagePullFailed("the registry answers 404")

@@ -56,6 +56,14 @@ class ImageSettings(ApiStruct, frozen=True, kw_only=True):
     ] = False
 
 
+class NewestImage(ApiStruct, frozen=True, kw_only=True):
+    """A NewestImage is what a tag of the node's pods stands for at its registry."""
+
+    name: Annotated[str, about("Complete name of the image, with its tag.")] = ""
+    digests: Annotated[tuple[str, ...], about("The registry's digest, then others of the same image.")] = ()
+    error: Annotated[str, about("Why the registry has named none.")] = ""
+
+
 # A host with a dot, a port, or the name localhost, as references have it; then perhaps a path.
 _REGISTRY = re.compile(
     r"(?:localhost|[a-z0-9-]+(?:\.[a-z0-9-]+)+|[a-z0-9.-]+(?=:)|\[[0-9a-f:]+\])(?::[0-9]{1,5})?(?:/[a-z0-9._/-]*[a-z0-9])?"

@@ -6,6 +6,7 @@ import datetime as dt
 from typing import Annotated, Any
 
 from orchestr8.api import syntax
+from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.columns import AGE, NAME, NONE, Cell, Column, age
 from orchestr8.api.field_errors import FieldErrors
@@ -83,14 +84,6 @@ class ContainerImage(ApiStruct, frozen=True, kw_only=True):
 
     names: Annotated[tuple[str, ...], about("Names by which the image is known.")] = ()
     size_bytes: Annotated[Int64 | None, about("Size in bytes.")] = None
-
-
-class NewestImage(ApiStruct, frozen=True, kw_only=True):
-    """A NewestImage is what a tag of the node's pods stands for at its registry."""
-
-    name: Annotated[str, about("Complete name of the image, with its tag.")] = ""
-    digests: Annotated[tuple[str, ...], about("The registry's digest, then others of the same image.")] = ()
-    error: Annotated[str, about("Why the registry has named none.")] = ""
 
 
 class NodeSwapStatus(ApiStruct, frozen=True, kw_only=True):

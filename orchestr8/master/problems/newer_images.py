@@ -9,7 +9,8 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from orchestr8.api.cluster.node import NewestImage, Node
+from orchestr8.api.cluster.image_settings import NewestImage
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings

@@ -103,7 +103,7 @@ class ImageStore(Protocol):
         """
         ...
 
-    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
+    async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         """Return the digest that the registry has for this tag now, and pull nothing. Raise ImagePullFailed."""
         ...
 

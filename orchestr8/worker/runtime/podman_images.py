@@ -19,7 +19,6 @@ import msgspec
 import trio
 
 from orchestr8.api.images.names import parse
-from orchestr8.worker.runtime import registry_tags
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient, error_message, open_answer
 from orchestr8.worker.runtime.image_store import (
@@ -33,6 +32,7 @@ from orchestr8.worker.runtime.image_store import (
 )
 from orchestr8.worker.runtime.podman_service import reload_registries
 from orchestr8.worker.runtime.registry_files import RegistryFiles
+from orchestr8.worker.runtime.registry_tags import tag_digest
 
 _DONE = ("Download complete", "Already exists", "Pull complete")
 
@@ -113,7 +113,6 @@ class PodmanImages:
         self._client = client
         self._files = RegistryFiles()
         self._folder = ""
-        self._insecure: tuple[str, ...] = ()
 
     async def find(self, reference: str) -> Image | None:
         try:
@@ -142,13 +141,8 @@ class PodmanImages:
             raise ImagePullFailed(f"cannot pull {reference}: the registry answered, but the image is not here")
         return pulled
 
-    async def tag_digest(self, reference: str, *, login: PullCredentials | None = None) -> str:
-        image = parse(reference)
-        insecure = any(f"{image.name}/".startswith(f"{prefix}/") for prefix in self._insecure)
-        return await trio.to_thread.run_sync(
-            lambda: registry_tags.tag_digest(image, login, self._files.authorities(image.registry), insecure=insecure),
-            abandon_on_cancel=True,
-        )
+    async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
+        return await trio.to_thread.run_sync(tag_digest, parse(reference), trust, login, abandon_on_cancel=True)
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._client.call("POST", f"{_path(reference)}/tag", {"repo": name, "tag": tag})
@@ -180,7 +174,6 @@ class PodmanImages:
 
         Podman reads the authorities at each pull, but the list of insecure registries only when the service is told to.
         """
-        self._insecure = registries.insecure
         if await trio.to_thread.run_sync(self._files.set, registries):
             await reload_registries(self._socket_path)
 

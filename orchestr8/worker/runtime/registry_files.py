@@ -23,10 +23,6 @@ class RegistryFiles:
         self._certificates = folder / "certs.d"
         self._drop_in = folder / "registries.conf.d" / _DROP_IN
 
-    def authorities(self, host: str) -> list[Path]:
-        """Return the files with the authorities of a registry, the operator's own too."""
-        return sorted((self._certificates / host).glob("*.crt"))
-
     def set(self, trust: RegistryTrust) -> bool:
         """Write the files. Return whether the drop-in has changed, which Podman's service reads only when told to."""
         for stale in self._certificates.glob(f"*/{_AUTHORITY}"):

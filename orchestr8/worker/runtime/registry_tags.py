@@ -13,13 +13,11 @@ import ssl
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Iterable
-from pathlib import Path
 
 import msgspec
 
 from orchestr8.api.images.names import Reference
-from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials
+from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials, RegistryTrust
 
 _MANIFESTS = (
     "application/vnd.oci.image.index.v1+json",
@@ -38,14 +36,14 @@ class _Token(msgspec.Struct):
     access_token: str = ""
 
 
-def tag_digest(
-    reference: Reference, login: PullCredentials | None, authorities: Iterable[Path], *, insecure: bool
-) -> str:
-    """Return the digest. Raises ImagePullFailed. ``insecure`` takes any certificate, and plain HTTP."""
+def tag_digest(reference: Reference, trust: RegistryTrust, login: PullCredentials | None) -> str:
+    """Return the digest. Raises ImagePullFailed."""
+    insecure = any(f"{reference.name}/".startswith(f"{prefix}/") for prefix in trust.insecure)
+    authority = trust.authorities.get(reference.registry, "")
     failures = []
     for scheme in ("https", "http") if insecure else ("https",):
         try:
-            return _Registry(scheme, _tls(authorities, insecure)).digest(reference, login)
+            return _Registry(scheme, _tls(authority, insecure)).digest(reference, login)
         except urllib.error.HTTPError as error:
             error.close()
             raise ImagePullFailed(f"{reference.registry} answers {error.code}") from error
@@ -54,10 +52,10 @@ def tag_digest(
     raise ImagePullFailed(f"{reference.registry} cannot be asked: {failures[-1]}")
 
 
-def _tls(authorities: Iterable[Path], insecure: bool) -> ssl.SSLContext:
+def _tls(authority: str, insecure: bool) -> ssl.SSLContext:
     context = ssl.create_default_context()
-    for each in authorities:
-        context.load_verify_locations(each)
+    if authority:
+        context.load_verify_locations(cadata=authority)
     if insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

@@ -89,10 +89,10 @@ class Terminal:
     Keys are echoed as the terminal's mode says, and ^C reaches the program as a signal or a byte, as for a person.
     """
 
-    def __init__(self, command: Sequence[str], environment: dict[str, str]) -> None:
+    def __init__(self, command: Sequence[str], environment: dict[str, str], columns: int = 80) -> None:
         self.shown = ""
         self._master, slave = pty.openpty()
-        self.resize(24, 80, of=slave)
+        self.resize(24, columns, of=slave)
         # The program is the head of a session with this terminal, so that signals of the terminal reach it.
         self._process = subprocess.Popen(
             ["setsid", "--ctty", *command],

@@ -11,11 +11,11 @@ from collections.abc import Callable, Sequence
 import msgspec
 import trio
 
-from orchestr8.api.cluster.node import NewestImage
+from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
 from orchestr8.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
-from orchestr8.worker.agent.images.registries import PullSource, pull_sources
+from orchestr8.worker.agent.images.registries import PullSource, pull_sources, trust
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageStore
 
 CHECK_SECONDS = 6 * 3600.0
@@ -26,7 +26,10 @@ _ERROR_CHARS = 200
 
 
 class NewestImages:
-    """Asks for each tag when a pod first names it, and then every six hours. Set ``changed`` with the assignments."""
+    """Asks for each tag when a pod first names it or the registries' settings change, and every six hours.
+
+    Set ``changed`` with the assignments.
+    """
 
     def __init__(
         self, store: ImageStore, assignments: Callable[[], Assignments], on_change: Callable[[], None]
@@ -48,8 +51,11 @@ class NewestImages:
         )
 
     async def run(self) -> None:
+        registries: tuple[RegistrySettings, ...] = ()
         while True:
             wanted = tags_to_check(self._assignments())
+            if registries != (registries := self._assignments().settings().spec.registries):
+                self._known = {reference: (0.0, answer) for reference, (_, answer) in self._known.items()}
             for gone in self._known.keys() - wanted.keys():
                 del self._known[gone]
                 self._on_change()
@@ -64,10 +70,11 @@ class NewestImages:
 
     async def _ask(self, reference: Reference, sources: Sequence[PullSource]) -> NewestImage:
         error = f"no answer within {_ANSWER_SECONDS:.0f} s"
+        trusted = trust(self._assignments().settings().spec.registries)
         with trio.move_on_after(_ANSWER_SECONDS):
             for name, login, _ in sources:
                 try:
-                    digest = await self._store.tag_digest(f"{name}:{reference.tag}", login=login)
+                    digest = await self._store.tag_digest(f"{name}:{reference.tag}", trusted, login)
                 except ImagePullFailed as failure:
                     error = failure.message
                 else:

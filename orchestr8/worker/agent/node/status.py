@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import trio
 
 from orchestr8.api import codec
+from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.node import (
     ContainerImage,
     DaemonEndpoint,
-    NewestImage,
     Node,
     NodeAddress,
     NodeCondition,

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from orchestr8.api.images.names import parse
-from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials
+from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials, RegistryTrust
 from orchestr8.worker.runtime.registry_tags import tag_digest
 
 DIGEST = "sha256:" + "ab" * 32
@@ -66,7 +66,8 @@ def registry():
 
 
 def _digest(registry, tag="1", login=LOGIN, insecure=True):
-    return tag_digest(parse(f"127.0.0.1:{registry.server_port}/shop/web:{tag}"), login, (), insecure=insecure)
+    host = f"127.0.0.1:{registry.server_port}"
+    return tag_digest(parse(f"{host}/shop/web:{tag}"), RegistryTrust(insecure=(host,) if insecure else ()), login)
 
 
 @pytest.mark.parametrize("login", [LOGIN, PullCredentials(identity_token="kept")])
