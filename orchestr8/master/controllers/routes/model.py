@@ -135,12 +135,10 @@ class BackendTls(_Part, frozen=True, kw_only=True):
     """Speaks TLS to a backend.
 
     ``authorities``: PEM by which its certificate is verified; "": those of the system; None: it is not verified.
-    ``verified_name``: what the certificate must name, if not ``server_name``.
     """
 
     server_name: str = ""
     authorities: str | None = None
-    verified_name: str = ""
     client_certificate: Certificate | None = None
 
 

@@ -1,0 +1,21 @@
+"""Tell the owner of a route what of it a proxy cannot be given. Pure."""
+
+from __future__ import annotations
+
+from orchestr8.master.controllers.proxy import backends, matches
+from orchestr8.master.controllers.proxy.files import Files
+from orchestr8.master.controllers.proxy.quoting import Unfit
+from orchestr8.master.controllers.routes.model import Listener, Rule
+
+_ANY_LISTENER = Listener(port=80)
+
+
+def rule_problem(rule: Rule) -> str:
+    """Return why a match of ``rule`` is left out or answered with 500, or ""."""
+    try:
+        for match in rule.matches:
+            matches.conditions(match)
+            backends.http_lines(rule, match, _ANY_LISTENER, Files())
+    except Unfit as error:
+        return str(error)
+    return ""

@@ -1,0 +1,135 @@
+"""Write the listeners of one port as frontends of HAProxy. Pure.
+
+What cannot be written costs only itself: a host or a match is left out, a rule answers 500. A port on which TLS is
+passed through has a frontend that reads the server name, and hands all other connections to an inner one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+
+from orchestr8.master.controllers.proxy import backends, filters, matches, quoting, server_names
+from orchestr8.master.controllers.proxy.files import Files, section_text
+from orchestr8.master.controllers.proxy.filters import REQUEST
+from orchestr8.master.controllers.routes import order
+from orchestr8.master.controllers.routes.model import Host, Listener, Pairs
+
+CHALLENGE_PATH = "/.well-known/acme-challenge/"
+_CONNECTION = "tcp-request content"
+_HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
+# Paths are compared as backends will read them: else /%61dmin would get past what guards /admin.
+_PATH_LINES = (
+    f"{REQUEST} set-var(txn.path) path",
+    f"{REQUEST} set-var(txn.odd) bool(1) if {{ var(txn.path) -m sub % // /. }}",
+    "acl odd var(txn.odd) -m found",
+    f"{REQUEST} normalize-uri path-strip-dot if odd",
+    f"{REQUEST} normalize-uri path-strip-dotdot full if odd",
+    f"{REQUEST} set-var(txn.path) path,url_dec,regsub(//+,/,g) if odd",
+    "acl unclear path -m reg '%00|%(?![0-9A-Fa-f]{2})'",
+    r"acl unclear var(txn.path) -m reg '/\.\.?(/|$)'",
+    filters.answer(400, " if odd unclear"),
+)
+
+
+def port_sections(port: int, given: Sequence[Listener], challenges: Pairs, files: Files) -> Iterator[str]:
+    """Yield the frontends for the listeners of ``port``; the first one says whether it speaks TLS."""
+    is_plain = given[0].protocol == "HTTP"
+    listeners = order.by_host(each for each in given if (each.protocol == "HTTP") == is_plain and _is_fit(each.host))
+    sites = [site for site in order.sites(listeners) if _is_fit(site.host)]
+    if is_plain:
+        lines = [*_binds(port, ""), *_challenges(challenges), *_http(sites, "http", files)]
+        yield section_text(f"frontend http-{port}", lines)
+        return
+    tls = server_names.bind_options(sites, listeners, files)
+    if any(each.protocol == "TLS" for each in listeners.values()):
+        yield from _by_server_name(port, sites, tls, files)
+    elif tls:
+        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http(sites, "https", files)])
+
+
+def _is_fit(host: Host) -> bool:
+    return not host.name or quoting.is_host(host.name)
+
+
+def _binds(port: int, options: str) -> list[str]:
+    return [f'bind "${{ADDRESS}}:{port}"{options}', ".if defined(IPV6)", f"bind :::{port} v6only{options}", ".endif"]
+
+
+def _challenges(challenges: Pairs) -> Iterator[str]:
+    for token, answer in challenges:
+        with contextlib.suppress(quoting.Unfit):
+            asked = f"{{ path -m str {quoting.word(CHALLENGE_PATH + token)} }}"
+            yield f"{REQUEST} return status 200 content-type text/plain string {quoting.word(answer)} if {asked}"
+
+
+def _http(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
+    yield from _PATH_LINES
+    yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
+    if scheme == "https":
+        yield from _misdirected(sites, files)
+    yield f"{REQUEST} set-header x-forwarded-for %[src]"
+    yield f"{REQUEST} set-header x-real-ip %[src]"
+    yield f"{REQUEST} set-header x-forwarded-proto {scheme}"
+    yield f"{REQUEST} set-header x-forwarded-host %[req.fhdr(host)]"
+    yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
+    found = matches.Matches()
+    for number, site in enumerate(sites):
+        for rank, (match, rule) in enumerate(site.steps if site.listener.protocol != "TLS" else ()):
+            try:
+                lines = backends.http_lines(rule, match, site.listener, files)
+            except quoting.Unfit:
+                lines = [filters.answer(500)]
+            with contextlib.suppress(quoting.Unfit):
+                found.add(number, rank, match, files.section("backend", lines))
+    yield from found.lines(files)
+
+
+def _misdirected(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
+    """Yield the lines that keep a connection made for one listener from another that has asked for it."""
+    numbers = {site.host: number for number, site in enumerate(sites)}
+    strict = {
+        number: site.listener
+        for number, site in enumerate(sites)
+        if site.listener.misdirected or site.listener.client_certificates is not None
+    }
+    if not strict:
+        return
+    listeners = files.file("map", (f"{number} {numbers[listener.host]}" for number, listener in strict.items()))
+    yield from matches.site_lines(REQUEST, "ssl_fc_sni,lower", "txn.named", sites, files)
+    yield f"{REQUEST} set-var(txn.listener) var(txn.site),map_str({listeners})"
+    yield f"acl same var(txn.named),map_str({listeners}),strcmp(txn.listener) eq 0"
+    yield filters.answer(421, " if { var(txn.listener) -m found } { ssl_fc_has_sni } !same")
+    guarded = [str(number) for number, each in strict.items() if getattr(each.client_certificates, "required", False)]
+    if guarded:
+        yield f"acl guarded var(txn.site) -m str -f {files.file('list', guarded)}"
+        yield filters.answer(421, " if guarded !same || guarded !{ ssl_c_used }")
+
+
+def _by_server_name(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
+    inner = {protocol: f'"unix@${{RUN}}/{protocol}-{port}"' for protocol in ("HTTPS", "TLS")}
+    outer, ended = [], []
+    for number, site in enumerate(sites):
+        listener = site.listener
+        if listener.certificates:
+            lines = ["mode tcp", "retry-on conn-failure", f"server inner {inner[listener.protocol]} send-proxy-v2"]
+            outer.append(f"{number} {files.section('backend', lines)}")
+        if listener.protocol == "TLS" and site.steps:
+            with contextlib.suppress(quoting.Unfit):
+                backend = files.section("backend", backends.tcp_lines(site.steps[0][1], files))
+                (ended if listener.certificates else outer).append(f"{number} {backend}")
+    waiting = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
+    choice = _tcp("req.ssl_sni,lower", sites, outer, files)
+    yield section_text(f"frontend names-{port}", ["mode tcp", *_binds(port, ""), *waiting, *choice])
+    if tls and any(site.listener.protocol == "HTTPS" for site in sites):
+        lines = [f"bind {inner['HTTPS']} accept-proxy {tls}", *_http(sites, "https", files)]
+        yield section_text(f"frontend https-{port}", lines)
+    if ended:
+        choice = _tcp("ssl_fc_sni,lower", sites, ended, files)
+        yield section_text(f"frontend tls-{port}", ["mode tcp", f"bind {inner['TLS']} accept-proxy {tls}", *choice])
+
+
+def _tcp(name: str, sites: Sequence[order.Site], chosen: list[str], files: Files) -> Iterator[str]:
+    yield 'log-format "%ci %ft to %si:%sp failed: %ts"'
+    yield from matches.site_lines(_CONNECTION, name, "txn.site", sites, files)
+    yield f"use_backend %[var(txn.site),map_str({files.file('map', chosen)})]"

@@ -1,0 +1,121 @@
+"""Find what a proxy dials for a Service, and where it must never go. Pure.
+
+A backend is dialled by its Service's own address: the kernel of every node knows which pods are behind it and which of
+them are terminating, so that a pod that comes or goes changes nothing here. A Service without an address is dialled by
+its ready endpoints, an ExternalName by its name.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+
+from orchestr8.addresses import is_of_one_host, parse_address
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.config import ConfigMap
+from orchestr8.api.network.reservations import API_SERVICE
+from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
+from orchestr8.master import settings
+from orchestr8.master.controllers import ingress as names
+from orchestr8.master.controllers.routes.model import Backend, BackendTls, Listener, Routes
+from orchestr8.store.view import View
+
+_SECURE = ("https", "HTTPS", "kubernetes.io/wss")
+_CLEAR_HTTP2 = "kubernetes.io/h2c"
+_OF_NO_OTHER_HOST = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/127", "fe80::/10", "ff00::/8")
+
+
+def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
+    """Return all that a proxy with ``listeners`` is to know."""
+    challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
+    own = set()
+    for text in _of_hosts(view):
+        with contextlib.suppress(ValueError):  # a name
+            own.add(str(parse_address(text)))
+    return Routes(
+        listeners=tuple(listeners),
+        challenges=tuple(sorted(challenges.data.items())) if challenges is not None else (),
+        forbidden=(*_OF_NO_OTHER_HOST, *sorted(own)),
+    )
+
+
+def service_backend(view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False) -> Backend:
+    """Return the backend for a Service's port, given by number or name. ``endpoints``: dial its pods themselves."""
+    service = view.get(Service, namespace, name)
+    if service is None:
+        return Backend(problem=f"there is no service {namespace}/{name}")
+    found = _port(service, port)
+    if found is None:
+        return Backend(problem=f"service {namespace}/{name} has no port {port}")
+    tls = BackendTls() if found.app_protocol in _SECURE else None  # its pods' certificates are their own
+    http2, spec = found.app_protocol == _CLEAR_HTTP2, service.spec
+    if spec.type == "ExternalName":
+        external = (spec.external_name or "").lower().removesuffix(".")
+        if refused := _refused(view, external):
+            return Backend(problem=f"service {namespace}/{name} {refused}")
+        return Backend(external=(external, found.port), http2=http2, tls=tls and BackendTls(server_name=external))
+    if spec.cluster_ip and spec.cluster_ip != "None" and not endpoints:
+        return Backend(addresses=((spec.cluster_ip, found.port),), http2=http2, tls=tls)
+    addresses = _ready_endpoints(view, service, found)
+    problem = "" if addresses else f"service {namespace}/{name} has no address and no ready endpoint"
+    return Backend(addresses=addresses, http2=http2, tls=tls, problem=problem)
+
+
+def _refused(view: View, name: str) -> str:
+    """Return why the proxy, which is on its node's own network, must not go where an ExternalName leads, or ""."""
+    allowed = [each.lower() for each in settings.cluster_settings(view).spec.ingress.external_names]
+    if not any(_matches(each, name) for each in allowed):
+        return f"leads to {name}, which spec.ingress.externalNames of the ClusterSettings does not allow"
+    labels, hosts = name.split("."), _of_hosts(view)
+    # A wildcard for the company's domain also matches the names that the hosts have in it.
+    is_host = name in hosts or (labels[0] in hosts and name not in allowed)
+    if is_host or "localhost" in (labels[0], labels[-1]) or _is_local(name):
+        return f"leads to {name}, which is a host of the cluster itself"
+    return ""
+
+
+def _matches(pattern: str, name: str) -> bool:
+    return name == pattern or (pattern.startswith("*.") and name.partition(".")[2] == pattern[2:])
+
+
+def _is_local(text: str) -> bool:
+    try:
+        address = parse_address(text)
+    except ValueError:
+        return text.rpartition(".")[2].isdecimal()  # resolvers take 127.1 for an address
+    return not is_of_one_host(getattr(address, "ipv4_mapped", None) or address)
+
+
+def _of_hosts(view: View) -> set[str]:
+    """Return the names and addresses of nodes, and the addresses of masters and of their Service."""
+    nodes, api, service = view.list(Node), view.get(EndpointSlice, *API_SERVICE), view.get(Service, *API_SERVICE)
+    return {
+        *(node.metadata.name for node in nodes),
+        *(each.address for node in nodes for each in node.status.addresses),
+        *(address for each in (api.endpoints if api is not None else ()) for address in each.addresses),
+        *([service.spec.cluster_ip] if service is not None and service.spec.cluster_ip else []),
+    }
+
+
+def _port(service: Service, wanted: int | str) -> ServicePort | None:
+    for port in service.spec.ports:
+        if wanted and wanted in (port.name, port.port):
+            return port
+    if service.spec.type == "ExternalName" and isinstance(wanted, int):  # it need not list its ports
+        return ServicePort(port=wanted)
+    return None
+
+
+def _ready_endpoints(view: View, service: Service, port: ServicePort) -> tuple[tuple[str, int], ...]:
+    found = {
+        (address, target.port)
+        for part in view.list(EndpointSlice, service.metadata.namespace)
+        if part.metadata.labels.get(SERVICE_NAME) == service.metadata.name and part.address_type != "FQDN"
+        for target in part.ports
+        if target.port and (target.name or "") == (port.name or "")
+        for endpoint in part.endpoints
+        if endpoint.conditions is None or endpoint.conditions.ready is not False
+        for address in endpoint.addresses
+        if not _is_local(address)
+    }
+    return tuple(sorted(found))

@@ -1,0 +1,85 @@
+"""Work out, for every host on a port, which listener has it and in which order matches are tried. Pure.
+
+An exact path comes first, then expressions, then the longest prefix; at a tie the match with a method, with most
+headers, with most query parameters, and then the one that was given first.
+
+Source: Gateway API, "HTTPRouteRule"; Kubernetes, "Ingress".
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from orchestr8.master.controllers.routes.model import Host, Listener, Match, Rule, VirtualHost
+
+_PATH_TYPES = ("Exact", "Regex", "Prefix")
+_EVERYTHING = Match()
+
+
+class Site(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what serves the names of ``host`` that no more specific site has: the first of ``steps`` that matches."""
+
+    host: Host
+    listener: Listener
+    steps: tuple[tuple[Match, Rule], ...]
+
+
+def covering(host: Host) -> Iterator[Host]:
+    """Yield ``host`` and all that cover it, the most specific first."""
+    yield host
+    if not host.name:
+        return
+    labels = host.name.split(".")
+    for start in range(1, len(labels)):
+        wildcard = ".".join(("*", *labels[start:]))
+        if start == 1 and labels[0] != "*":
+            yield Host(wildcard, one_label=True)
+        if Host(wildcard) != host:
+            yield Host(wildcard)
+    yield Host()
+
+
+def by_host(listeners: Iterable[Listener]) -> dict[Host, Listener]:
+    """Return the listeners of one port by their hosts; of two for one host the first."""
+    found: dict[Host, Listener] = {}
+    for listener in listeners:
+        found.setdefault(listener.host, listener)
+    return found
+
+
+def listener_for(host: Host, listeners: dict[Host, Listener]) -> Listener | None:
+    return next((listeners[each] for each in covering(host) if each in listeners), None)
+
+
+def sites(listeners: dict[Host, Listener]) -> list[Site]:
+    """Return a site for each host that the listeners of one port or their virtual hosts name."""
+    virtual: dict[tuple[Host, Host], list[VirtualHost]] = defaultdict(list)
+    for listener in listeners.values():
+        for each in listener.virtual_hosts:
+            virtual[listener.host, each.host].append(each)
+    found = []
+    for host in dict.fromkeys([*listeners, *(host for _, host in virtual)]):
+        if (owner := listener_for(host, listeners)) is not None:
+            tried = (each for wider in covering(host) for each in virtual.get((owner.host, wider), ()))
+            found.append(Site(host=host, listener=owner, steps=tuple(_steps(tried))))
+    return found
+
+
+def _steps(virtual_hosts: Iterable[VirtualHost]) -> Iterator[tuple[Match, Rule]]:
+    for virtual_host in virtual_hosts:
+        steps = [(match, rule) for rule in virtual_host.rules for match in rule.matches]
+        steps.sort(key=lambda step: _precedence(step[0]))
+        if virtual_host.default is not None:
+            steps.append((_EVERYTHING, virtual_host.default))
+        for step in steps:
+            yield step
+            if step[0] == _EVERYTHING:
+                return
+
+
+def _precedence(match: Match) -> tuple[int, int, bool, int, int]:
+    length = len(match.path.rstrip("/")) if match.path_type == "Prefix" else 0
+    return _PATH_TYPES.index(match.path_type), -length, not match.method, -len(match.headers), -len(match.query)

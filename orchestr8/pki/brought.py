@@ -1,0 +1,78 @@
+"""Check the certificates and keys that users bring, and write them anew with nothing but what a server needs."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+
+from orchestr8.pki.certificates import key_pair_problem
+
+_CACHED = 2048  # more than fit into a proxy's configuration, which is made anew for each change
+_RSA_BITS_MIN, _CURVE_BITS_MIN = 2048, 256
+_PEM = serialization.Encoding.PEM
+_UNREADABLE = (
+    ValueError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
+
+
+@lru_cache(maxsize=_CACHED)
+def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
+    """Return chain and key in PEM, or what is wrong with them.
+
+    Authorities in the chain that OpenSSL refuses as weak are left out: no client would follow them either.
+    """
+    try:
+        if wrong := key_pair_problem(chain_pem, key_pem):
+            return wrong
+    except _UNREADABLE:
+        return "holds no certificate that can be read"
+    leaf, *issuers = x509.load_pem_x509_certificates(chain_pem)
+    if weakness := _weakness(leaf):
+        return f"holds a certificate {weakness}"
+    chain = b"".join(each.public_bytes(_PEM) for each in (leaf, *(each for each in issuers if not _weakness(each))))
+    key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)  # see above
+    plain = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return chain.decode(), plain.decode()
+
+
+@lru_cache(maxsize=_CACHED)
+def authorities(pem: str) -> str:
+    """Return the certificates in ``pem``, each once; "" if there is none or one cannot be read."""
+    try:
+        found = x509.load_pem_x509_certificates(pem.encode(errors="replace"))
+        for each in found:
+            each.public_key(), each.subject, each.issuer
+    except _UNREADABLE:
+        return ""
+    return "".join(dict.fromkeys(each.public_bytes(_PEM).decode() for each in found))
+
+
+@lru_cache(maxsize=_CACHED)
+def host_names(chain_pem: str) -> tuple[str, ...]:
+    """Return the DNS names, in lower case, of a chain that ``key_pair`` has passed."""
+    for extension in x509.load_pem_x509_certificate(chain_pem.encode()).extensions:
+        if isinstance(extension.value, x509.SubjectAlternativeName):
+            return tuple(name.lower() for name in extension.value.get_values_for_type(x509.DNSName))
+    return ()
+
+
+def _weakness(certificate: x509.Certificate) -> str:
+    try:
+        key, digest = certificate.public_key(), certificate.signature_hash_algorithm
+        certificate.extensions, certificate.subject, certificate.issuer  # noqa: B018 - parsed only when asked for
+    except _UNREADABLE:
+        return "with parts that cannot be read"
+    if isinstance(digest, hashes.MD5 | hashes.SHA1):
+        return f"that is signed with {digest.name.upper()}, which browsers do not take: use SHA-256"
+    if isinstance(key, rsa.RSAPublicKey):
+        return "" if key.key_size >= _RSA_BITS_MIN else f"for RSA with {key.key_size} bits: use {_RSA_BITS_MIN} or more"
+    is_strong_curve = isinstance(key, ec.EllipticCurvePublicKey) and key.key_size >= _CURVE_BITS_MIN
+    return "" if is_strong_curve or isinstance(key, ed25519.Ed25519PublicKey) else "with a weak key"

@@ -1,0 +1,78 @@
+"""Test which listener and which certificate a connection gets, in real HAProxy."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import pytest
+
+from orchestr8.master.controllers.routes.model import ClientCertificates, Routes
+from orchestr8.pki import ca
+from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, shown, to
+
+
+def secure(address, host, *certificates, **more):
+    return listener(to(address), host=host, port=HTTPS, **{"protocol": "HTTPS", **more}, certificates=certificates)
+
+
+def test_a_name_gets_a_certificate_of_its_own_listener_or_none(proxy, echoes):
+    a = echoes.start("a")
+    greedy = certificate("greedy", "x.w.com", "deep.x.w.com", "bare.w.com", "one.com", "free.com")
+    listeners = (
+        secure(a, "one.com", certificate("unfit", "else.com"), certificate("one.com")),
+        secure(a, "*.w.com", certificate("wild", "*.w.com"), certificate("deep", "deep.x.w.com")),
+        secure(a, "bare.w.com"),
+    )
+    names = ("one.com", "x.w.com", "deep.x.w.com", "bare.w.com", "free.com", "unknown.com", "")
+    proxy.serve(Routes(listeners=listeners))
+    assert [shown(proxy, name) for name in names] == ["one.com", "wild", "deep", "", "", "", ""]
+    proxy.serve(Routes(listeners=(*listeners, secure(a, "", certificate("first", "one.com"), greedy))))
+    assert [shown(proxy, name) for name in names] == ["one.com", "wild", "deep", "", "greedy", "first", "first"]
+
+
+def test_passed_through_ended_and_https_share_a_port(proxy, echoes):
+    own = echoes.start("own", tls=certificate("own", "a.pass.com"))
+    listeners = (
+        secure(own, "*.pass.com", protocol="TLS"),
+        secure(echoes.start("ended"), "end.com", certificate("end.com"), protocol="TLS"),
+        secure(echoes.start("web"), "web.com", certificate("web.com")),
+    )
+    proxy.serve(Routes(listeners=listeners))
+    assert [shown(proxy, name) for name in ("a.pass.com", "end.com", "web.com", "x.com")] == [
+        "own", "end.com", "web.com", "",
+    ]  # fmt: skip
+    answers = [proxy.ask(HTTPS, name, trust=TRUST) for name in ("a.pass.com", "end.com", "web.com")]
+    assert [(each.backend, each.seen["headers"].get("x-forwarded-for")) for each in answers] == [
+        ("own", None), ("ended", None), ("web", "127.0.0.1"),
+    ]  # fmt: skip
+    assert proxy.ask(HTTPS, "a.pass.com", server_name="web.com", tls=True).status == 404
+
+
+def test_a_host_that_asks_for_client_certificates_is_not_reached_by_another_name(proxy, echoes):
+    a, other = echoes.start("a"), ca.create(dt.datetime.now(dt.UTC))
+    theirs = ClientCertificates(authorities=other.certificate_pem.decode())
+    listeners = (
+        secure(a, "", certificate("any")),
+        secure(a, "inner.com", certificate("inner.com"), client_certificates=ClientCertificates(authorities=TRUST)),
+        secure(a, "theirs.com", certificate("theirs.com"), client_certificates=theirs),
+        secure(a, "strict.com", certificate("strict.com"), misdirected=True),
+    )
+    proxy.serve(Routes(listeners=listeners))
+    ann, stranger = certificate("ann"), certificate("stranger", authority=other)
+
+    def status(host, name, client=None):
+        return proxy.ask(HTTPS, host, server_name=name, tls=True, client=client).status
+
+    assert (status("inner.com", "inner.com", ann), status("theirs.com", "theirs.com", stranger)) == (200, 200)
+    for client in (None, stranger):
+        with pytest.raises(OSError):
+            status("inner.com", "inner.com", client)
+    assert [status("inner.com", name, stranger) for name in ("x.com", "", "theirs.com")] == [421] * 3
+    assert [status("strict.com", name) for name in ("strict.com", "x.com", "")] == [200, 421, 200]
+
+
+def test_a_challenge_is_answered_before_any_rule_and_without_any(proxy):
+    proxy.serve(Routes())
+    proxy.serve(Routes(listeners=(listener(),), challenges=(("TOKEN", "TOKEN.thumb"),)))
+    assert proxy.ask(HTTP, "h.com", "/.well-known/acme-challenge/TOKEN").body == b"TOKEN.thumb"
+    assert proxy.ask(HTTP, "h.com", "/.well-known/acme-challenge/other").status == 404
