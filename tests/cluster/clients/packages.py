@@ -21,7 +21,7 @@ _DOWNLOAD_SECONDS = 300
 
 @dataclass(frozen=True)
 class Package:
-    """Describe a wheel. It is never installed, and none of its code runs."""
+    """Describe a wheel. It is never installed."""
 
     name: str
     version: str

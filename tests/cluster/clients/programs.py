@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 
+import pyte
 import yaml
 
 BIN = Path(sys.executable).parent
@@ -120,6 +121,16 @@ class Terminal:
     def shows(self, text: str) -> None:
         """Wait until the terminal shows the text."""
         self._read_until(lambda: text in self.shown, f"{text!r} is shown")
+
+    def draws(self, text: str) -> None:
+        """Wait until the text is on the screen of a program that writes only the cells that have changed."""
+
+        def is_there() -> bool:
+            screen = pyte.Screen(*reversed(termios.tcgetwinsize(self._slave)))
+            pyte.Stream(screen).feed(self.shown)
+            return any(text in line for line in screen.display)
+
+        self._read_until(is_there, f"{text!r} is on the screen")
 
     def types_until(self, keys: str, text: str) -> None:
         """Type the same keys again until the text appears. What it depends on may arrive later than the keys."""

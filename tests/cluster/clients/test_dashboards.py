@@ -7,6 +7,7 @@ import re
 import urllib.error
 import urllib.request
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +21,12 @@ K9S = BIN.parent.parent / ".tmp" / "k9s" / "bin" / "k9s"
 _WEB_VIEW = packages.Package(
     "kube-web-view", "21.2.0", "4ee9a05f984a1be2bac7ed770177d0f10cc63f635c85ab5e55f9685825bcb132"
 )
+
+
+@pytest.fixture(scope="module")
+def web_view() -> Path:
+    """Fetch it before the test enters the cluster's network."""
+    return packages.folder(_WEB_VIEW, "kube_web").parent
 
 
 def _rolled_out(kubectl: Program, image: str) -> None:
@@ -43,19 +50,17 @@ def test_k9s(kubectl: Program) -> None:
     with Terminal([str(K9S), "--logFile", str(kubectl.home / "k9s.log")], environment, columns=200) as terminal:
 
         def step(keys: str, *words: str) -> None:
-            terminal.shown = ""
             terminal.type(keys)
             for each in words:
-                terminal.shows(each)
+                terminal.draws(each)
 
         step("", pod.removeprefix("pod/"), "Running")
         step("l", "started")
-        step("\x1b", "Running")
+        step("\x1b", "RESTARTS")
         step("s", "<<K9s-Shell>>")
         step("echo $((6 * 7))x\r", "42x")
         step("exit\r", "Running")
-        step("W", "Enter")
-        assert "runs on" in terminal.shown
+        step("W", "runs on", "Enter goes back")
         step("\r", "Running")
         step(":deploy\r", "UP-TO-DATE")
         step(":rs\r", "DESIRED")
@@ -71,7 +76,7 @@ def test_k9s(kubectl: Program) -> None:
 @pytest.mark.program(
     "Kubernetes Web View", "ran its main job", "with newer libraries than it names: tables, use, logs, search"
 )
-def test_kubernetes_web_view(kubectl: Program) -> None:
+def test_kubernetes_web_view(web_view: Path, kubectl: Program) -> None:
     _rolled_out(kubectl, IMAGE)
     pod, port = kubectl.out("get", "pods", "-o", "jsonpath={.items[0].metadata.name}"), free_port()
 
@@ -86,7 +91,7 @@ def test_kubernetes_web_view(kubectl: Program) -> None:
             return ""
 
     options = (f"--port={port}", f"--kubeconfig-path={kubectl.kubeconfig}", "--show-container-logs")
-    code = {"PYTHONPATH": str(packages.folder(_WEB_VIEW, "kube_web").parent)}
+    code = {"PYTHONPATH": str(web_view)}
     with replace(kubectl, name="python").running("-m", "kube_web", *options, env=code):
         cluster = re.findall(r'href="(/clusters/[^/"]+)"', until("it serves", lambda: page("/clusters"), holds=bool))[0]
         here = f"{cluster}/namespaces/{kubectl.namespace}"
