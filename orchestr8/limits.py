@@ -188,6 +188,23 @@ LOGOUTS_KEPT = 5_000  # of the last SESSION_IDLE_SECONDS; they are one object
 LIVE_WATCHES = 60  # different lists that all tabs of one browser follow
 LIVE_SECONDS = 300  # then the browser opens its stream again, which it cannot with an expired credential
 
+# -- what-if and git sources ---------------------------------------------------------------------------
+WHATIF_SECONDS = 20  # then the answer says how far the copy came
+WHATIF_WRITES = 30_000  # to the copy, whose memory they take; a new pod needs three
+WHATIF_OBJECTS = 1_000  # in one question
+WHATIF_PODS_SHOWN = 2_000
+WHATIF_AT_ONCE = 2  # copies on one master; further questions wait
+WHATIF_PER_USER = 3  # under way or waiting; above: 429
+SOURCES = 100
+SOURCES_PER_NAMESPACE = 20
+SOURCES_AT_ONCE = 4  # being fetched and applied
+SOURCE_PAUSE_SECONDS = 2  # between two runs of one source, however often it is woken
+SOURCE_EVERY_SECONDS_MIN = 10
+SOURCE_FETCH_SECONDS = 60
+SOURCE_FETCH_BYTES = 64 * MIB  # one commit of the whole repository, as git sends it
+SOURCE_TEXT_BYTES = 4 * MIB  # all manifests below the path
+SOURCE_OBJECTS = 1_000
+
 # -- events ---------------------------------------------------------------------------------
 EVENT_KEEP_SECONDS = 3_600  # Kubernetes keeps events for an hour too
 EVENTS_KEPT = 5_000

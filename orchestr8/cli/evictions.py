@@ -19,8 +19,9 @@ from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.http import MERGE
 from orchestr8.client.resources import Resource
-from orchestr8.errors import BadRequest, Forbidden, NotFound, TooManyRequests
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, TooManyRequests
 
+WHATIF = "/orchestr8/v1/whatif"
 _ASK_AGAIN_SECONDS = 5.0
 _POLL_SECONDS = 0.5
 _MIRROR = "kubernetes.io/config.mirror"
@@ -250,12 +251,13 @@ def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], 
         return
     keys = [(pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in (*earlier, *pods)]
     try:
-        moves = cluster.api.request("POST", "/orchestr8/v1/forecast", {"nodes": nodes, "pods": keys}).json()["moves"]
-    except (NotFound, Forbidden, BadRequest):  # an older master, no administrator, or too many: the drain needs none
+        outcome = cluster.api.request("POST", WHATIF, {"action": "drain", "nodes": nodes, "pods": keys}).json()
+    except Orchestr8Error:  # an older or a busy master: the drain needs no forecast
         return
     names = set(map(_name, pods))
-    for move in moves:
-        if (name := f"{move['namespace']}/{move['name']}") in names:
-            where = ": ".join(filter(None, (move["node"] or "nowhere", move["reason"])))
-            waits = f"; waits for {move['waitsFor']}" if move["waitsFor"] else ""
+    for pod in outcome["pods"]:
+        if (name := f"{pod['namespace']}/{pod['name']}") in names:
+            nowhere = "stays" if pod["fate"] == "stays" else "nowhere"
+            where = ": ".join(filter(None, (pod["node"] or nowhere, pod["reason"])))
+            waits = f"; waits for {pod['waitsFor']}" if pod["waitsFor"] else ""
             click.echo(f"  {name} -> {where}{waits}", err=True)

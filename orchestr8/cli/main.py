@@ -78,6 +78,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "completion": ("completion", "Print the completion script for your shell"),
     },
     "Operate it": {
+        "whatif": ("whatif", "Show what a drain, a lost host, more replicas or a file would do"),
         "drain": ("drain", "Move all pods off a node; reboot it"),
         "cordon": ("drain", "Mark a node as unschedulable"),
         "uncordon": ("drain", "Mark a node as schedulable"),

@@ -67,6 +67,7 @@ from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.whatif.route import WhatIf
 from orchestr8.names import NameGenerator, host_port, system_name_generator
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
@@ -228,6 +229,7 @@ async def serve_master(
             "usage": usage_history.answer,
             "session": sessions.answer,
             "live": live.answer,
+            "whatif": WhatIf(settings.network.cluster_cidr).answer,
             "why": pod_questions.why,
             "reach": pod_questions.reach,
             "problems": problems.answer,

@@ -42,6 +42,12 @@ class NamespaceObjects:
     def in_order(self) -> Iterator[StoredObject]:
         return map(self.objects.__getitem__, self.sorted_names)
 
+    def copy(self) -> NamespaceObjects:
+        twin = NamespaceObjects()
+        twin.objects, twin.sorted_names = self.objects.copy(), self.sorted_names.copy()
+        twin.by_label = _copied(self.by_label)
+        return twin
+
 
 _NO_NAMESPACES: Mapping[str, NamespaceObjects] = {}
 
@@ -58,6 +64,18 @@ class ObjectIndex:
         self._derived_from: dict[str, dict[object, None]] = {}  # by kind, the keys of what is derived from it
         self.count = 0
         self.json_bytes = 0
+
+    def copy(self) -> ObjectIndex:
+        """Return an index of the same objects that changes by itself. The objects are shared: they never change."""
+        twin = ObjectIndex()
+        twin._by_kind = {
+            kind: {name: objects.copy() for name, objects in namespaces.items()}
+            for kind, namespaces in self._by_kind.items()
+        }
+        twin._by_node, twin._by_owner = _copied(self._by_node), _copied(self._by_owner)
+        twin._by_service_entry = _copied(self._by_service_entry)
+        twin.count, twin.json_bytes = self.count, self.json_bytes
+        return twin
 
     # -- questions ------------------------------------------------------------------------------------
 
@@ -228,6 +246,10 @@ def service_entries(stored: StoredObject) -> tuple[ServiceEntry, ...]:
 
 def owner_uids(stored: StoredObject) -> list[str]:
     return [owner.uid for owner in stored.obj.metadata.owner_references]
+
+
+def _copied(groups: dict[_Group, dict[_Member, None]]) -> dict[_Group, dict[_Member, None]]:
+    return {group: members.copy() for group, members in groups.items()}
 
 
 def _discard(groups: dict[_Group, dict[_Member, None]], group: _Group, member: _Member) -> None:

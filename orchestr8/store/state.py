@@ -303,6 +303,13 @@ class State:
             loader.feed(chunk)
         return loader.finish()
 
+    @classmethod
+    def copy_of(cls, view: View, level: int) -> State:
+        """Return a state with the objects of the newest view, to try changes on. It has no digest that others share."""
+        state = cls(level)
+        state._index, state.revision, state._history = view.copy_index(), view.revision, ChangeHistory(view.revision)
+        return state
+
     def begin_new_history(self) -> None:
         """Prepare a state from a backup to become the first one of a new log.
 

@@ -192,6 +192,10 @@ class View:
         """Return the first changes after ``revision``, oldest first. Raise Expired."""
         return self._history.since(revision, at_most)
 
+    def copy_index(self) -> ObjectIndex:
+        """Return the newest objects in an index of their own."""
+        return self._index.copy()
+
     def at(self, revision: int) -> View:
         """Return the state as it was at ``revision``. Raise Expired when the history does not reach back that far."""
         if revision == self.revision:

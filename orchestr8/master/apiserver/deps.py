@@ -140,6 +140,7 @@ class ApiDeps:
     - ``quota_locks`` has a lock for each namespace whose quotas or budgets a write is charging.
     - ``audit`` is None when no requests are recorded.
     - ``routes`` answer below /orchestr8/v1/NAME, and authorize by themselves (own_routes.py).
+    - ``real`` is set where ``store`` is only a copy (master/whatif/). Webhooks are reached through it, as for dry runs.
     """
 
     store: ApiStore
@@ -167,6 +168,7 @@ class ApiDeps:
     certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None
+    real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
 
 

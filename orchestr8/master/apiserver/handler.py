@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 import msgspec
@@ -82,10 +82,14 @@ class ApiHandler:
         self._aggregator = Aggregator(deps, self._catalog)
         self._tokens = TokenHandler(deps)
         self._proxy = ProxyHandler(deps)
-        self._executor = FairExecutor(deps.clock.processor_seconds)
         self._stream_limiter = StreamLimiter()
         self._reauthorizer = StreamReauthorizer()
         self._paths = PathHandler(deps, self._catalog, self._tokens, self._watches)
+
+    @cached_property
+    def _executor(self) -> FairExecutor:
+        """Return the executor, which trio keeps for good: a handler of inner requests alone must not make one."""
+        return FairExecutor(self._deps.clock.processor_seconds)
 
     async def handle(self, request: Request, *, inner: bool = False) -> AnyResponse:
         """Return the response to a request; never raise because of what the request says.

@@ -74,8 +74,6 @@ class PathHandler:
             return await images.answer(self._deps, request, parts[3:], identity)
         if parts[:3] == ["orchestr8", "v1", "nodes"]:
             return await hosts.control(self._deps, request, parts[3:], identity)
-        if parts == ["orchestr8", "v1", "forecast"] and request.method == "POST":
-            return await hosts.forecast_moves(self._deps, request)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
             return _json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
         if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:

@@ -53,7 +53,7 @@ async def post_review(deps: ApiDeps, client: WebhookClientConfig, review: bytes,
     query = f"?timeout={seconds:g}s"
     try:
         with trio.fail_after(seconds):
-            async with connect_to_webhook(deps, client) as connection:
+            async with connect_to_webhook(deps.real or deps, client) as connection:
                 return await _post(connection, query, review)
     except trio.TooSlowError as error:
         cause: Exception = error

@@ -31,7 +31,10 @@ from orchestr8.master import volume_matching as rules
 from orchestr8.master.batches import TransactionStep, put, unchanged
 from orchestr8.master.controllers.disruption import with_disruption_target
 from orchestr8.master.events import EventReport, EventSubject, event_write
+from orchestr8.master.scheduler.cycle import SchedulingPlan
+from orchestr8.master.scheduler.explain import FitFailure
 from orchestr8.master.scheduler.info import PodInfo
+from orchestr8.master.scheduler.preemption import Nomination
 from orchestr8.names import NameGenerator
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
@@ -56,6 +59,25 @@ class SchedulingDecision(msgspec.Struct, frozen=True):
     nominated_node: str = ""
     victims: tuple[PodInfo, ...] = ()
     devices: TransactionStep | None = None
+
+
+def binding_decisions(plan: SchedulingPlan, view: View) -> list[SchedulingDecision]:
+    """Return the decisions for the pods that a round has placed. ``view`` is the state that it was decided on."""
+    nodes = {binding.node_name: view.stored("Node", "", binding.node_name) for binding in plan.placements}
+    revisions = {name: stored.revision for name, stored in nodes.items() if stored is not None}
+    return [
+        SchedulingDecision(each.pod, each.node_name, revisions[each.node_name], devices=each.devices)
+        for each in plan.placements
+    ]
+
+
+def pending_decision(pod: PodInfo, refusal: FitFailure, nomination: Nomination | None) -> SchedulingDecision:
+    if nomination is None:
+        return SchedulingDecision(pod, reason="Unschedulable", message=refusal.message)
+    message = f"{refusal.message} preemption: pods of lower priority leave {nomination.node_name} for it."
+    return SchedulingDecision(
+        pod, reason="Unschedulable", message=message, nominated_node=nomination.node_name, victims=nomination.victims
+    )
 
 
 def transaction_step(

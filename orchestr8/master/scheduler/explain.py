@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
 import msgspec
@@ -137,6 +137,11 @@ def without_others(explanation: Explanation, own_node: str | None) -> Explanatio
         for number, each in enumerate(explanation.nodes, 1)
     )
     return msgspec.structs.replace(explanation, nodes=nodes, hints=(), preemption="")
+
+
+def remedies(pod: PodInfo, cluster: SchedulerCache, without: Collection[str]) -> tuple[str, ...]:
+    """Return what would make a waiting pod fit on a node other than these."""
+    return _hints([each for each in _answers(pod, cluster) if each.node not in without and not each.fits])
 
 
 def _preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], EvictionAllowance]) -> str:

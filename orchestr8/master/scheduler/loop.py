@@ -26,15 +26,19 @@ from orchestr8.master.batches import TransactionStep, step_batches, transaction
 from orchestr8.master.controllers.disruption import eviction_allowance
 from orchestr8.master.protocols import TransactionProposer
 from orchestr8.master.scheduler.cluster import SchedulerCache, in_dependency_order
-from orchestr8.master.scheduler.cycle import SchedulingPlan, schedule
-from orchestr8.master.scheduler.decisions import ReservedVolumes, SchedulingDecision, transaction_step
-from orchestr8.master.scheduler.explain import FitFailure
+from orchestr8.master.scheduler.cycle import schedule
+from orchestr8.master.scheduler.decisions import (
+    ReservedVolumes,
+    SchedulingDecision,
+    binding_decisions,
+    pending_decision,
+    transaction_step,
+)
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
-from orchestr8.master.scheduler.preemption import Nomination
 from orchestr8.master.scheduler.queue import SchedulingQueue
 from orchestr8.names import NameGenerator
-from orchestr8.store.view import Change
+from orchestr8.store.view import Change, View
 
 _ROUND_PODS = 500
 _ROUND_RATINGS = 15_000  # families times nodes looked at in one round: some 20 ms, or 100 when none of them fits
@@ -65,21 +69,29 @@ async def schedule_while_leading(
     """Place pods during one term of leadership, until cancelled from outside."""
     while True:
         try:
-            await _Scheduler(leadership, store, clock, names, await _read(store)).run()
+            await _Scheduler(leadership, store, clock, names, await read_cache(store.view())).run()
         except Expired:
             _log.info("scheduler fell behind the changes and starts from the whole state")
 
 
-async def _read(store: LeaderStore) -> SchedulerCache:
+async def read_cache(view: View) -> SchedulerCache:
     """Build the cache from the state as it is now, in turns: a new leader with many pods must go on sending
     heartbeats."""
-    view = store.view()
     cluster = SchedulerCache(view.revision)
     for i, stored in enumerate(in_dependency_order(view)):
         cluster.put(stored.obj)
         if i % _READ_AT_ONCE == 0:
             await trio.lowlevel.checkpoint()
     return cluster
+
+
+def next_round(queue: SchedulingQueue, cluster: SchedulerCache) -> list[PodInfo]:
+    """Take as many pods from the queue as one round may decide about."""
+    nodes = max(1, len(cluster.nodes()))
+    pods_max = _ROUND_PODS
+    if cluster.affinity.has_constraints:
+        pods_max = min(pods_max, max(1, _ROUND_COMPARISONS // nodes))
+    return queue.pop(pods_max, max(1, _ROUND_RATINGS // nodes))
 
 
 class _Scheduler:
@@ -165,22 +177,18 @@ class _Scheduler:
     # -- deciding and committing ----------------------------------------------------------------------
 
     async def _round(self) -> None:
-        nodes = max(1, len(self._cluster.nodes()))
-        pods_max = _ROUND_PODS
-        if self._cluster.affinity.has_constraints:
-            pods_max = min(pods_max, max(1, _ROUND_COMPARISONS // nodes))
-        pods = self._queue.pop(pods_max, max(1, _ROUND_RATINGS // nodes))
+        pods = next_round(self._queue, self._cluster)
         view = self._store.view()  # nothing is awaited until all is decided
         protected = functools.partial(eviction_allowance, view, self._clock.now())
         plan = schedule(pods, self._cluster, self._cursor, protected)
         self._cursor = plan.cursor
         for binding in plan.placements:
             self._to_report.pop(binding.pod.key, None)
-        decisions = self._bindings(plan)
+        decisions = binding_decisions(plan, view)
         nominated = {each.pod.key: each for each in plan.nominations}
         preempting: list[SchedulingDecision] = []
         for pod, refusal in plan.unschedulable:
-            decision = _pending_decision(pod, refusal, nominated.get(pod.key))
+            decision = pending_decision(pod, refusal, nominated.get(pod.key))
             if decision.victims or decision.nominated_node not in ("", pod.nominated_node):
                 preempting.append(decision)  # at once, and looked at again behind the commit
                 self._to_report.pop(pod.key, None)
@@ -199,20 +207,6 @@ class _Scheduler:
             late = (each for each in decisions if not each.node_name and not each.victims)
             self._to_report = {each.pod.key: each for each in late} | self._to_report
         await trio.sleep(0 if committed else _RETRY_SECONDS)
-
-    def _bindings(self, plan: SchedulingPlan) -> list[SchedulingDecision]:
-        view = self._store.view()  # still the state that was decided on: nothing was awaited since
-        nodes = {binding.node_name: view.stored("Node", "", binding.node_name) for binding in plan.placements}
-        revisions = {name: stored.revision for name, stored in nodes.items() if stored is not None}
-        return [
-            SchedulingDecision(
-                binding.pod,
-                node_name=binding.node_name,
-                node_revision=revisions[binding.node_name],
-                devices=binding.devices,
-            )
-            for binding in plan.placements
-        ]
 
     def _due(self, now: float) -> list[SchedulingDecision]:
         return [decision for key, decision in self._to_report.items() if now >= self._report_at(key)][:_ROUND_PODS]
@@ -253,12 +247,3 @@ class _Scheduler:
 
     async def _again(self, batch: list[tuple[SchedulingDecision, TransactionStep]]) -> bool:
         return await self._commit([decision for decision, _ in batch])
-
-
-def _pending_decision(pod: PodInfo, refusal: FitFailure, nomination: Nomination | None) -> SchedulingDecision:
-    if nomination is None:
-        return SchedulingDecision(pod, reason="Unschedulable", message=refusal.message)
-    message = f"{refusal.message} preemption: pods of lower priority leave {nomination.node_name} for it."
-    return SchedulingDecision(
-        pod, reason="Unschedulable", message=message, nominated_node=nomination.node_name, victims=nomination.victims
-    )

@@ -15,6 +15,7 @@ from orchestr8.cli.hosts import master_on, missing_for_quorum
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers import reboot
+from orchestr8.master.whatif.route import WhatIf
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.command import Key
 from tests.unit.cli.kubectl_comparison import both
@@ -22,6 +23,7 @@ from tests.unit.cli.test_drain import NODES, owned
 from tests.unit.master.apiserver.fakes import FakeMasters, FakeWorker
 from tests.unit.master.apiserver.samples import PODS, pod
 
+SETS = "/apis/apps/v1/namespaces/default/replicasets"
 MERGE = "application/merge-patch+json"
 
 
@@ -88,7 +90,14 @@ async def cluster(folder, *masters):
             metadata = {"name": name, "labels": {"rack": "1"}}
             await api.made("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
             await hosts.set_status(name)
-        await api.made("POST", PODS, owned("web", "ReplicaSet"))
+        object.__setattr__(api.deps, "routes", {"whatif": WhatIf("10.70.0.0/16").answer})
+        template = {"metadata": {"labels": {"app": "web"}}, "spec": pod()["spec"]}
+        spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+        owner = await api.made("POST", SETS, {"metadata": {"name": "o"}, "spec": spec})
+        web = owned("web", "ReplicaSet")
+        web["metadata"]["ownerReferences"][0]["uid"] = owner["metadata"]["uid"]
+        web["metadata"]["labels"] = {"app": "web"}
+        await api.made("POST", PODS, web)
         hosts.cli = lambda line: two.cli(*line.split())
         yield hosts
 

@@ -71,6 +71,7 @@ LINES = {
     "why": "why web",
     "status": "status",
     "doctor": "doctor --all",
+    "whatif": "whatif drain w1",
     "drain": "drain w1",
     "cordon": "cordon w1",
     "uncordon": "uncordon w1",

@@ -125,7 +125,8 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
     def _review(self, operation: Operation, old: Any, new: Any, view: View) -> AdmissionReview:
         namespace = view.get(Namespace, "", self.target.namespace) if self.target.namespace else None
-        return AdmissionReview(operation, self.target, old, new, self.context.identity, namespace, self.dry_run)
+        dry_run = self.dry_run or self.deps.real is not None
+        return AdmissionReview(operation, self.target, old, new, self.context.identity, namespace, dry_run)
 
 
 _NO_WARNINGS: Sequence[str] = ()

@@ -54,7 +54,8 @@ class Aggregator:
 
     def concerns(self, request: Request) -> bool:
         """Return whether the request is for such a server, or for a document that lists its group."""
-        if not request.path.startswith(("/apis", "/openapi/v3")):
+        # A request to a copy of the state must not reach a server that would carry it out.
+        if not request.path.startswith(("/apis", "/openapi/v3")) or self._deps.real is not None:
             return False
         remote = remote_services(self._deps.store.view())
         return bool(remote) and (_server_of(request, remote) is not None or _is_listing(request, remote))

@@ -1,37 +1,27 @@
-"""Serve what administrators ask of a node's host, and the forecast of a drain.
+"""Serve what administrators ask of a node's host.
 
     POST /orchestr8/v1/nodes/NAME/reboot         {boot_id}: unless the host has booted since
     POST /orchestr8/v1/nodes/NAME/start-master   {address, token}: the host joins as a master, too
     POST /orchestr8/v1/nodes/NAME/stop-master    {}: of a removed master; its state and keys are deleted
     POST /orchestr8/v1/nodes/NAME/stop-worker    {}: for good, with its pods
-    POST /orchestr8/v1/forecast                  {nodes, pods: [[namespace, name]]} -> {moves}: changes nothing
 
 The node's worker carries these out (worker/host_control.py).
 """
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity, Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.scheduler.forecast import forecast
 
 _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")
-_FORECAST_PODS = 500  # each is a round of the scheduler, on the master's loop
-
-
-class _ForecastParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    nodes: frozenset[str]
-    pods: Annotated[tuple[tuple[str, str], ...], msgspec.Meta(max_length=_FORECAST_PODS)]
 
 
 async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
@@ -58,13 +48,3 @@ async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Id
     except trio.EndOfChannel as error:
         raise OutcomeUnknown(f"node {name} did not confirm {action}") from error
     return Response(body=b"{}")
-
-
-async def forecast_moves(deps: ApiDeps, request: Request) -> Response:
-    """Answer where pods would go; nodes and pods that have gone meanwhile are left out. Raises BadRequest."""
-    asked = request.json(_ForecastParams)
-    await deps.store.read_barrier()
-    view = deps.store.view()
-    nodes = [node for node in view.list(Node) if node.metadata.name in asked.nodes]
-    pods = [pod for key in dict.fromkeys(asked.pods) if (pod := view.get(Pod, *key)) is not None]
-    return Response(body=msgspec.json.encode({"moves": forecast(view, nodes, pods, deps.clock.now())}))

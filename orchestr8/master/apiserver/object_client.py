@@ -1,0 +1,111 @@
+"""Read and write objects from within a master by ordinary requests, which are authorized, admitted and audited."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlencode
+
+import msgspec
+
+from orchestr8.api.manifest_text import Manifest
+from orchestr8.api.patch import APPLY_PATCH
+from orchestr8.errors import BadRequest, Cause
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Identity, Query, Request, Response
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.apiserver.versions.catalog import KindCatalog
+
+Document = dict[str, Any]
+SendRequest = Callable[[str, str, str, bytes, str], Awaitable[AnyResponse]]  # as Call.api
+
+
+class Refused(HttpError):
+    """Raised for a request that the API has refused. ``causes`` name the fields."""
+
+    def __init__(self, response: Response) -> None:
+        status = msgspec.json.decode(response.body)
+        super().__init__(response.status, status.get("reason", ""), status.get("message", ""))
+        causes = (status.get("details") or {}).get("causes") or ()
+        self.causes = tuple(Cause(each.get("field", ""), each.get("message", "")) for each in causes)
+
+
+class ObjectClient:
+    """Sends requests about single objects. ``warnings`` has those of the last answer."""
+
+    def __init__(self, deps: ApiDeps, send: SendRequest) -> None:
+        self._deps = deps
+        self._send = send
+        self._catalog = KindCatalog()
+        self.warnings: list[str] = []
+
+    @classmethod
+    def acting_as(cls, deps: ApiDeps, identity: Identity) -> ObjectClient:
+        """Return a client with the rights that ``identity`` has at the time of each request."""
+        handler = ApiHandler(replace(deps, verifier=lambda *_: identity, routes={}))
+
+        async def send(method: str, path: str, query: str, body: bytes, content_type: str) -> AnyResponse:
+            headers = {"authorization": "Bearer known", "content-type": content_type}
+            return await handler.handle(Request(method, path, Query.parse(query), headers, body), inner=True)
+
+        return cls(deps, send)
+
+    def target(self, api_version: str, kind: str, namespace: str, name: str) -> ResourceTarget:
+        """Return where such an object belongs. Raises BadRequest for a kind that is not stored here."""
+        served = self._catalog.served(self._deps.store.view()).kinds
+        found = next((each for each in served if (each.api_version, each.kind) == (api_version, kind)), None)
+        if found is None or not found.stored:
+            raise BadRequest(f"this cluster stores no {kind[:80]} of {api_version[:80]}: check apiVersion and kind")
+        for field, text in (("name", name), ("namespace", namespace)):
+            if "/" in text or text in (".", ".."):
+                raise BadRequest(f"metadata.{field} {text[:80]!r}: a name is no path")
+        return ResourceTarget(found, namespace if found.namespaced else "", name)
+
+    def place(self, manifest: Manifest, namespace: str) -> tuple[ResourceTarget, Document]:
+        """Return the target of a manifest, and its object there. ``namespace`` is for one that names none."""
+        target = self.target(manifest.api_version, manifest.kind, manifest.namespace or namespace, manifest.name)
+        metadata = {name: item for name, item in manifest.document["metadata"].items() if name != "namespace"}
+        metadata |= {"namespace": target.namespace} if target.namespace else {}
+        return target, {**manifest.document, "metadata": metadata}
+
+    async def find(self, target: ResourceTarget) -> Document | None:
+        """Return the object, or None if there is none. Raises Refused."""
+        try:
+            return await self.request("GET", target) if target.name else None
+        except Refused as refusal:
+            if refusal.status == 404:
+                return None
+            raise
+
+    async def create(self, target: ResourceTarget, document: Document, **query: str) -> Document:
+        collection = msgspec.structs.replace(target, name="")
+        return await self.request("POST", collection, document, fieldValidation="Strict", **query)
+
+    async def apply(self, target: ResourceTarget, document: Document, manager: str, *, force: bool) -> Document:
+        query = {"fieldManager": manager, "fieldValidation": "Strict", "force": str(force)}
+        return await self.request("PATCH", target, document, APPLY_PATCH, **query)
+
+    async def request(
+        self, method: str, target: ResourceTarget, body: Any = None, content_type: str = JSON, /, **query: str
+    ) -> Document:
+        """Return the answer to a request. Raises Refused."""
+        data = b"" if body is None else msgspec.json.encode(body)
+        given = urlencode({name: value for name, value in query.items() if value})
+        response = await self._send(method, path_of(target), given, data, content_type)
+        if not isinstance(response, Response):
+            raise BadRequest(f"{target.resource} are served by an aggregated server")
+        if response.status >= 400:
+            raise Refused(response)
+        quoted = (text.removeprefix("299 - ") for name, text in response.headers if name == "warning")
+        self.warnings = [msgspec.json.decode(each) for each in quoted]
+        document: Document = msgspec.json.decode(response.body)
+        return document
+
+
+def path_of(target: ResourceTarget) -> str:
+    kind = target.kind
+    namespace = f"namespaces/{target.namespace}" if target.namespace else ""
+    parts = ("apis" if kind.group else "api", kind.api_version, namespace, kind.plural, target.name, target.subresource)
+    return "/" + "/".join(filter(None, parts))

@@ -1,0 +1,283 @@
+"""Say how the copy differs from the state that it was made of, as far as the caller may read the objects."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
+from itertools import zip_longest
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.meta import controller_of
+from orchestr8.api.mirror_pods import mirrored_uid
+from orchestr8.api.network.service import Service
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.status import find_condition
+from orchestr8.master.controllers.object_state import is_active
+from orchestr8.master.problems.cluster import top_owner
+from orchestr8.master.scheduler.explain import remedies
+from orchestr8.master.scheduler.info import PodFamily
+from orchestr8.master.whatif.trial import Trial
+from orchestr8.store.view import View
+
+MayRead = Callable[[str, str, str], bool]  # kind, namespace, name
+_FATES = {"waits": "would find no node", "stays": "would be stuck", "ends": "would end", "moves": "would be replaced"}
+_FATES |= {"starts": "would start"}
+_EXPLAINED_FAMILIES = 50
+
+
+class PodOutcome(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Says what would become of a pod, and of its successor.
+
+    ``fate``: it ``moves`` (a successor runs on ``node``), ``starts`` there, ``waits`` for a node, ``ends`` without a
+    successor, or ``stays`` on a node that it should leave. ``remedies`` complete "would fit if". ``waits_for`` is what
+    delays its eviction. A name that is yet to be generated ends with ``*``.
+    """
+
+    namespace: str
+    name: str
+    owner: str
+    fate: str
+    from_node: str = ""
+    node: str = ""
+    reason: str = ""
+    remedies: tuple[str, ...] = ()
+    waits_for: str = ""
+
+
+class ServiceOutcome(msgspec.Struct, frozen=True):
+    """Names a Service that would be without endpoints: for good if it has none ``after`` all, else for a while."""
+
+    namespace: str
+    name: str
+    before: int
+    after: int
+
+
+class BudgetOutcome(msgspec.Struct, frozen=True):
+    """Names a disruption budget that ``blocks`` a drain, or only slows it."""
+
+    namespace: str
+    name: str
+    blocks: bool
+    reason: str
+
+
+class ObjectOutcome(msgspec.Struct, frozen=True):
+    """Says whether an object would be created, configured, unchanged or refused."""
+
+    kind: str
+    namespace: str
+    name: str
+    result: str
+    reason: str = ""
+
+
+@dataclass(slots=True)
+class Findings:
+    """Holds what was noticed while the question was put to the copy. Pods are named by their uids.
+
+    ``held``: pods that should leave their nodes, and may not have. ``paralysis``: why nothing would be replaced.
+    """
+
+    objects: list[ObjectOutcome] = field(default_factory=list)
+    budgets: dict[tuple[str, str], BudgetOutcome] = field(default_factory=dict)
+    waits: dict[str, str] = field(default_factory=dict)
+    held: dict[str, Pod] = field(default_factory=dict)
+    paralysis: str = ""
+    notes: list[str] = field(default_factory=list)
+    is_complete: bool = False
+
+
+class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds the answer, the worst first.
+
+    ``harmful``: something would not run, not be reachable or not be done. ``complete``: the copy came to rest within
+    the limits. ``partial``: the caller may not read all pods. ``refusals``: workloads that may not create their pods.
+    """
+
+    summary: str
+    harmful: bool
+    complete: bool
+    partial: bool
+    notes: list[str]
+    objects: list[ObjectOutcome]
+    pods: list[PodOutcome]
+    services: list[ServiceOutcome]
+    budgets: list[BudgetOutcome]
+    refusals: list[ObjectOutcome]
+
+
+async def describe(trial: Trial, findings: Findings, may_read: MayRead, without: Collection[str]) -> Outcome:
+    """Return the outcome. ``without``: the nodes that the question takes away, which no remedy may count on."""
+    sees_all = may_read("Pod", "", "") and may_read("Node", "", "")
+    explain = _Remedies(trial, without) if sees_all else lambda pod: ()
+    pods: list[PodOutcome] = []
+    for owner, old, new in _successions(trial, findings):
+        await trio.lowlevel.checkpoint()
+        shown = old or new
+        assert shown is not None
+        if may_read("Pod", shown.metadata.namespace, shown.metadata.name):
+            pods.append(_pod_outcome(trial, findings, owner, old, new, explain))
+    pods.sort(key=lambda each: (list(_FATES).index(each.fate), each.namespace, each.name))
+    services = [each for each in _services(trial) if may_read("Service", each.namespace, each.name)]
+    budgets = [each for key, each in sorted(findings.budgets.items()) if may_read("PodDisruptionBudget", *key)]
+    refusals = [
+        ObjectOutcome(*key, "refused", why) for (key, _), why in sorted(trial.refusals.items()) if may_read(*key)
+    ]
+    fates = Counter(each.fate for each in pods)
+    harms = {
+        ("object", "would be refused"): sum(each.result == "refused" for each in findings.objects),
+        ("workload", "could not create its pods"): len(refusals),
+        ("Service", "would be without endpoints"): sum(not each.after for each in services),
+        ("Service", "would be without endpoints for a while"): sum(each.after > 0 for each in services),
+        ("budget", "would block"): sum(each.blocks for each in budgets),
+    }
+    counts = {("pod", words): fates[fate] for fate, words in _FATES.items()} | harms
+    parts = [f"{n} {noun}{'s' * (n > 1)} {words}" for (noun, words), n in counts.items() if n]
+    notes = list(findings.notes)
+    if not findings.is_complete:
+        notes.insert(0, "This is more than a master works out at once: the answer shows how far it came. Ask for less")
+    if len(pods) > limits.WHATIF_PODS_SHOWN:
+        notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
+    return Outcome(
+        summary=", ".join(parts) or "No pod would be affected",
+        harmful=any((*harms.values(), fates["waits"], fates["stays"], findings.paralysis, not findings.is_complete)),
+        complete=findings.is_complete,
+        partial=not may_read("Pod", "", ""),
+        notes=notes,
+        objects=findings.objects,
+        pods=pods[: limits.WHATIF_PODS_SHOWN],
+        services=services,
+        budgets=budgets,
+        refusals=refusals,
+    )
+
+
+def _successions(trial: Trial, findings: Findings) -> Iterator[tuple[str, Pod | None, Pod | None]]:
+    """Yield each pod that was lost, each new one, and each pair of which one takes the other's place, with its owner.
+
+    A pod of a StatefulSet is followed by that of its name, one of a DaemonSet by that on its node, any other by the
+    next one that its workload has created.
+    """
+    view, groups = trial.view(), dict[tuple[str, str], tuple[list[Pod], list[Pod]]]()
+    for uid, pod in (trial.pods | {uid: pod for uid, pod in findings.held.items() if uid not in trial.pods}).items():
+        before, after = _in(trial.before, pod), _in(view, pod)
+        controller = controller_of(pod)
+        kind = controller.kind if controller is not None else ""
+        # The pod of a Job may have run and met its deadline, because time passes in the copy.
+        runs = (after is not None and is_active(after)) or (kind == "Job" and before is None)
+        is_lost = before is not None and is_active(before) and (not runs or uid in findings.held)
+        is_new = runs and (before is None or (pod.spec.node_name and not before.spec.node_name))
+        if not is_lost and not is_new:
+            continue
+        owner = top_owner(view if is_new else trial.before, pod)
+        place = {"StatefulSet": pod.metadata.name, "DaemonSet": pod.spec.node_name or uid}.get(kind, "")
+        if uid in findings.held and runs:
+            yield owner, pod, None
+        else:
+            groups.setdefault((owner, place), ([], []))[0 if is_lost else 1].append(pod)
+    for (owner, _), (old, new) in groups.items():
+        for pair in zip_longest(old, new):
+            yield owner, *pair
+
+
+def _in(view: View, pod: Pod) -> Pod | None:
+    """Return the version that a view has of this very pod."""
+    found = view.get(Pod, pod.metadata.namespace, pod.metadata.name)
+    return found if found is not None and found.metadata.uid == pod.metadata.uid else None
+
+
+def _pod_outcome(
+    trial: Trial,
+    findings: Findings,
+    owner: str,
+    old: Pod | None,
+    new: Pod | None,
+    explain: Callable[[Pod], tuple[str, ...]],
+) -> PodOutcome:
+    shown = old or new
+    assert shown is not None
+    meta, hints = shown.metadata, tuple[str, ...]()
+    if new is None:
+        is_there = _in(trial.view(), shown) is not None
+        is_stuck = is_there and (meta.uid in findings.held or shown.spec.node_name in trial.lost_nodes)
+        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _why_ended(shown))
+    elif new.spec.node_name:
+        fate, reason = "moves" if old is not None else "starts", _preemption(old) if old is not None else ""
+    else:
+        fate, reason, hints = "waits", _why_unplaced(new), explain(new)
+    is_generated = meta.generate_name and trial.before.stored("Pod", meta.namespace, meta.name) is None
+    return PodOutcome(
+        namespace=meta.namespace,
+        name=f"{meta.generate_name}*" if is_generated and not owner.startswith("statefulset") else meta.name,
+        owner=owner,
+        fate=fate,
+        from_node=(old.spec.node_name or "") if old is not None else "",
+        node=(new.spec.node_name or "") if new is not None else "",
+        reason=reason,
+        remedies=hints,
+        waits_for=findings.waits.get(meta.uid, "") if fate != "stays" else "",
+    )
+
+
+def _why_stuck(pod: Pod, findings: Findings) -> str:
+    controller = controller_of(pod)
+    if pod.metadata.uid in findings.waits:
+        return f"its eviction is refused: {findings.waits[pod.metadata.uid]}"
+    if mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"):
+        return "it belongs to this node"
+    if findings.paralysis:
+        return findings.paralysis
+    if pod.metadata.deletion_timestamp is not None:
+        return f"it must not run twice: it is replaced after `orchestr8 node fence {pod.spec.node_name}`"
+    return "it tolerates a lost node for more than five minutes"
+
+
+def _why_ended(pod: Pod) -> str:
+    unowned = "no controller makes it again" if controller_of(pod) is None else ""
+    return "; ".join(filter(None, (_preemption(pod), unowned)))
+
+
+def _preemption(pod: Pod) -> str:
+    condition = find_condition(pod, "DisruptionTarget")
+    return str(condition.message) if condition is not None and condition.reason == "PreemptionByScheduler" else ""
+
+
+def _why_unplaced(pod: Pod) -> str:
+    if pod.spec.scheduling_gates:
+        return f"held back by its scheduling gates: {', '.join(each.name for each in pod.spec.scheduling_gates)}"
+    condition = find_condition(pod, "PodScheduled")
+    return str(condition.message) if condition is not None else f"the scheduler {pod.spec.scheduler_name} decides"
+
+
+class _Remedies:
+    """Finds what would make pods fit, once for all that ask for the same."""
+
+    def __init__(self, trial: Trial, without: Collection[str]) -> None:
+        self._cache = trial.cache
+        self._without = without
+        self._found: dict[PodFamily, tuple[str, ...]] = {}
+
+    def __call__(self, pod: Pod) -> tuple[str, ...]:
+        facts = self._cache.pods.get((pod.metadata.namespace, pod.metadata.name))
+        if facts is None or not facts.is_pending or facts.gates:
+            return ()
+        if facts.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
+            self._found[facts.family] = remedies(facts, self._cache, self._without) or ("a fitting node were added",)
+        return self._found.get(facts.family, ())
+
+
+def _services(trial: Trial) -> Iterator[ServiceOutcome]:
+    """Yield the Services that lose all their endpoints, and the new ones that get none."""
+    view = trial.view()
+    for key, fewest in sorted(trial.fewest_endpoints.items()):
+        service = view.get(Service, key.namespace, key.name)
+        if fewest or service is None or not service.spec.selector or service.spec.type == "ExternalName":
+            continue
+        before, after = (trial.ready_endpoints(each, key) for each in (trial.before, view))
+        if before or (not after and trial.before.stored(*key) is None):
+            yield ServiceOutcome(key.namespace, key.name, before, after)

@@ -1,0 +1,221 @@
+"""Do to the copy of the state what a question supposes, by the requests that the real command would send."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import kinds, manifest_text
+from orchestr8.api.apply.last_applied import KUBECTL
+from orchestr8.api.authored import authored_part, with_server_part
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.manifest_text import Manifest
+from orchestr8.api.meta import controller_of
+from orchestr8.api.mirror_pods import mirrored_uid
+from orchestr8.api.patch import MERGE_PATCH
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
+from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.apiserver.object_client import ObjectClient, Refused
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.controllers.disruption import budgets_for, current_status
+from orchestr8.master.controllers.node_lifecycle import is_mass_failure
+from orchestr8.master.controllers.object_state import is_active
+from orchestr8.master.whatif.outcome import BudgetOutcome, Findings, ObjectOutcome
+from orchestr8.master.whatif.trial import Trial
+from orchestr8.pki.certificates import ADMINS
+
+Nodes = Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=limits.WHATIF_OBJECTS)]
+SCALED_KINDS = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+
+
+class _Question(msgspec.Struct, frozen=True, tag_field="action", forbid_unknown_fields=True):
+    pass
+
+
+class Drain(_Question, frozen=True, tag="drain"):
+    """Supposes that nodes are cordoned and their pods evicted; with ``pods``, (namespace, name), only these."""
+
+    nodes: Nodes
+    pods: frozenset[tuple[str, str]] | None = None
+
+
+class Lose(_Question, frozen=True, tag="lose"):
+    """Supposes that the hosts of these nodes or masters lose their power at the same moment."""
+
+    nodes: Nodes
+
+
+class Add(_Question, frozen=True, tag="add"):
+    """Supposes that a workload gets more replicas."""
+
+    replicas: Annotated[int, msgspec.Meta(ge=1, le=limits.WHATIF_WRITES)]
+    name: str
+    namespace: str = "default"
+    kind: str = ""
+
+
+class Apply(_Question, frozen=True, tag="apply"):
+    """Supposes that ``objects``, or those of a manifest's ``text``, are applied.
+
+    An object with a resourceVersion is a whole one, such as a dry run returns: it replaces the stored one.
+    """
+
+    objects: tuple[dict[str, Any], ...] = ()
+    text: str = ""
+    namespace: str = "default"
+
+
+Question = Drain | Lose | Add | Apply
+
+
+async def drain(trial: Trial, question: Drain, caller: Identity, findings: Findings) -> None:
+    """Cordon all nodes, then empty one after the other."""
+    client = _as_administrator(trial, caller)
+    for name in question.nodes:
+        target = ResourceTarget(kinds.by_class(Node), "", name)
+        await client.request("PATCH", target, {"spec": {"unschedulable": True}}, MERGE_PATCH)
+    for name in question.nodes:
+        pods = [pod for pod in trial.view().pods_on(name) if _is_drained(pod, question)]
+        has_waited = False
+        while pods:
+            refused = await _evict(trial, client, pods, findings)
+            is_stuck = len(refused) == len(pods)
+            if is_stuck and has_waited:
+                break
+            await (trial.settle() if is_stuck else trial.settle(0))
+            pods, has_waited = refused, is_stuck
+        for pod in pods:
+            findings.held[pod.metadata.uid] = pod
+            for budget in budgets_for(trial.view(), pod):
+                status = current_status(trial.view(), budget, trial.now.wall)
+                if status.disruptions_allowed == 0:
+                    remedy = "make room for more, scale the workload up, or change the budget"
+                    reason = f"it needs {status.desired_healthy} ready pods and would have {status.current_healthy}"
+                    key = budget.metadata.namespace, budget.metadata.name
+                    findings.budgets[key] = BudgetOutcome(*key, True, f"{reason}: {remedy}")
+    await trial.settle()
+
+
+def _is_drained(pod: Pod, question: Drain) -> bool:
+    if question.pods is not None:
+        return is_active(pod) and (pod.metadata.namespace, pod.metadata.name) in question.pods
+    owner = controller_of(pod)
+    return is_active(pod) and not mirrored_uid(pod) and (owner is None or owner.kind != "DaemonSet")
+
+
+async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: Findings) -> list[Pod]:
+    """Ask once for the eviction of each pod, and return those that have to stay for now."""
+    refused: list[Pod] = []
+    answers: dict[tuple[tuple[str, str], ...], str] = {}  # budgets that have refused one ready pod refuse the next
+    for pod in pods:
+        namespace, name = pod.metadata.namespace, pod.metadata.name
+        budgets = tuple((namespace, each.metadata.name) for each in budgets_for(trial.view(), pod))
+        reason = answers.get(budgets, "") if pod.is_ready else ""
+        if not reason:
+            try:
+                eviction = {"apiVersion": "policy/v1", "kind": "Eviction"}
+                await client.request("POST", ResourceTarget(kinds.by_class(Pod), namespace, name, "eviction"), eviction)
+            except Refused as refusal:
+                reason = "" if refusal.status == 404 else refusal.message
+                if refusal.status == 429 and budgets:
+                    reason = answers[budgets] = f"budget {', '.join('/'.join(each) for each in budgets)}"
+                    for key in budgets:
+                        findings.budgets[key] = BudgetOutcome(
+                            *key, False, "pods leave as successors get ready"
+                        )
+        if reason:
+            findings.waits[pod.metadata.uid] = reason
+            refused.append(pod)
+    return refused
+
+
+async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], findings: Findings) -> None:
+    """Let the nodes fall silent. Without a quorum of ``masters`` nobody reacts to that."""
+    nodes = [node for node in trial.view().list(Node) if node.metadata.name in question.nodes]
+    names = [node.metadata.name for node in nodes]
+    addresses = {each.address for node in nodes for each in node.status.addresses}
+    voters = [each for each in masters if each["role"] != "learner"]
+    lost = [each["name"] for each in voters if each["name"] in question.nodes or _host(each) in addresses]
+    left = sum(each.get("connected", True) and each["name"] not in lost for each in voters)
+    trial.lose(names)
+    findings.held = {pod.metadata.uid: pod for name in names for pod in trial.view().pods_on(name) if is_active(pod)}
+    if lost and 2 * left <= len(voters):
+        findings.paralysis = "the masters would have no quorum"
+        findings.notes.append(
+            f"{left} of {len(voters)} masters would be left, which is no quorum: pods on other nodes run on, but nothing"
+            " is replaced or can be changed until a master is back"
+        )
+        return
+    if lost:
+        findings.notes.append(f"{left} of {len(voters)} masters would be left, which is a quorum")
+    await trial.settle()
+    if any(is_mass_failure(trial.view(), name, trial.now, trial.detector) for name in names):
+        findings.paralysis = "more than half of the nodes fell silent together"
+        findings.notes.append(
+            "More than half of the nodes would fall silent together, which is taken for a fault of the network: their"
+            " pods are replaced only once the nodes are removed (orchestr8 node remove NODE --force)"
+        )
+
+
+def _host(master: dict[str, Any]) -> str:
+    return str(master["address"]).rpartition(":")[0].strip("[]")
+
+
+async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Identity, findings: Findings) -> None:
+    """Scale the workload up."""
+    client, scale = _as_administrator(trial, caller), msgspec.structs.replace(target, subresource="scale")
+    replicas = (await client.request("GET", scale))["spec"].get("replicas", 0) + question.replicas
+    await client.request("PATCH", scale, {"spec": {"replicas": replicas}}, MERGE_PATCH)
+    scaled = (each.spec.scale_target_ref for each in trial.view().list(HorizontalPodAutoscaler, target.namespace))
+    if any((each.kind, each.name) == (target.kind.kind, target.name) for each in scaled):
+        findings.notes.append(f"An autoscaler sets the replicas of {target.name}, and would change their number again")
+    await trial.settle()
+
+
+async def manifests_of(question: Apply) -> list[Manifest]:
+    """Return the objects of the question. Raises BadRequest."""
+    text = question.text.encode() or msgspec.json.encode(
+        {"apiVersion": "v1", "kind": "List", "items": question.objects}
+    )
+    try:
+        manifests = await trio.to_thread.run_sync(manifest_text.parse, text, "manifest")
+    except manifest_text.ManifestError as error:
+        raise BadRequest(error.message) from error
+    if not 0 < len(manifests) <= limits.WHATIF_OBJECTS:
+        raise BadRequest(f"the manifest has {len(manifests)} objects: give 1 to {limits.WHATIF_OBJECTS}")
+    return manifests
+
+
+async def apply(trial: Trial, manifests: list[Manifest], namespace: str, caller: Identity, findings: Findings) -> None:
+    """Write the objects with the caller's own rights."""
+    client = ObjectClient.acting_as(trial.deps, caller)
+    for manifest in manifests:
+        place, reason = manifest.namespace, ""
+        try:
+            target, document = client.place(manifest, namespace)
+            place, live = target.namespace, await client.find(target)
+            if live is None:
+                written = await client.create(target, authored_part(document))
+            elif "resourceVersion" in document["metadata"]:
+                written = await client.request("PUT", target, with_server_part(document, live))
+            else:
+                written = await client.apply(target, document, KUBECTL, force=True)
+        except Orchestr8Error as error:
+            result, reason = "refused", error.message
+        else:
+            is_same = live is not None and authored_part(live) == authored_part(written)
+            result = "created" if live is None else "unchanged" if is_same else "configured"
+        findings.objects.append(ObjectOutcome(manifest.kind, place, manifest.name, result, reason))
+        if manifest.kind in ("CustomResourceDefinition", "Namespace"):  # later objects need what controllers add
+            await trial.settle(0)
+    await trial.settle()
+
+
+def _as_administrator(trial: Trial, caller: Identity) -> ObjectClient:
+    """Return a client for the copy alone. Whoever may see a node or a workload may ask what its change would do."""
+    return ObjectClient.acting_as(trial.deps, msgspec.structs.replace(caller, groups=(*caller.groups, ADMINS)))

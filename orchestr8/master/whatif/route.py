@@ -1,0 +1,113 @@
+"""Serve ``POST /orchestr8/v1/whatif``: a question of questions.py, answered with an ``Outcome``. It changes nothing.
+
+Asking about nodes or a workload needs the right to get them. Objects are applied with the caller's own rights, as in a
+dry run. Any master answers.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import kinds
+from orchestr8.api.access.rules import Attributes
+from orchestr8.errors import BadRequest, NotFound, TooManyRequests
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
+from orchestr8.master.whatif import questions
+from orchestr8.master.whatif.outcome import Findings, describe
+from orchestr8.master.whatif.questions import Add, Apply, Drain, Lose, Question
+from orchestr8.master.whatif.trial import TooMuchWork, Trial
+
+Suppose = Callable[..., Awaitable[None]]  # (trial, findings=)
+
+
+class WhatIf:
+    """Answers the questions to one master, a few at a time, because each holds a copy of the indexes."""
+
+    def __init__(self, cluster_cidr: str) -> None:
+        self._cluster_cidr = cluster_cidr
+        self._copies = trio.Semaphore(limits.WHATIF_AT_ONCE)
+        self._asking = Counter[str]()
+
+    async def answer(self, deps: ApiDeps, call: Call) -> Response:
+        """Raises BadRequest, Forbidden, NotFound, TooManyRequests and Unavailable."""
+        if call.request.method != "POST" or call.rest:
+            raise NotFound(NO_SUCH_RESOURCE)
+        question: Question = call.request.json(Question)  # type: ignore[arg-type]
+        user = call.identity.user
+        if self._asking[user] >= limits.WHATIF_PER_USER:
+            raise TooManyRequests("your earlier questions are still being worked out: ask again when they are answered")
+        self._asking += Counter([user])
+        try:
+            await deps.store.read_barrier()
+            suppose = await _checked(deps, call, question)
+            async with self._copies:
+                trial, findings = Trial(deps, self._cluster_cidr), Findings()
+                with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TooMuchWork):
+                    await trial.begin()
+                    await suppose(trial, findings=findings)
+                    findings.is_complete = True
+                without = question.nodes if isinstance(question, Drain | Lose) else ()
+                outcome = await describe(trial, findings, partial(_may_read, call), without)
+        finally:
+            self._asking -= Counter([user])
+        return Response(body=msgspec.json.encode(outcome))
+
+
+async def _checked(deps: ApiDeps, call: Call, question: Question) -> Suppose:
+    """Return what puts the question to a copy. Raises for a question that the caller may not ask, or about nothing."""
+    match question:
+        case Drain():
+            _check_nodes(deps, call, question.nodes)
+            return partial(questions.drain, question=question, caller=call.identity)
+        case Lose():
+            for name in question.nodes:
+                call.require(_right("Node", "", name))
+            masters = (await deps.masters.describe())["masters"]
+            _check_nodes(deps, call, tuple(set(question.nodes) - {each["name"] for each in masters}))
+            return partial(questions.lose, question=question, masters=masters)
+        case Add():
+            return partial(
+                questions.add, question=question, target=_workload(deps, call, question), caller=call.identity
+            )
+        case Apply():
+            manifests = await questions.manifests_of(question)
+            return partial(questions.apply, manifests=manifests, namespace=question.namespace, caller=call.identity)
+
+
+def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
+    for name in names:
+        call.require(_right("Node", "", name))
+        if deps.store.view().stored("Node", "", name) is None:
+            raise NotFound(f'nodes "{name}" not found: `orchestr8 get nodes` lists them')
+
+
+def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
+    """Return the workload of that name; without a kind, the first that the caller may read."""
+    candidates = [each for each in questions.SCALED_KINDS if question.kind.lower() in ("", each.lower())]
+    if not candidates:
+        raise BadRequest(f"kind: {question.kind[:80]!r} has no replicas: name a {', '.join(questions.SCALED_KINDS)}")
+    namespace, name = question.namespace, question.name
+    for kind in candidates:
+        if _may_read(call, kind, namespace, name) and deps.store.view().stored(kind, namespace, name) is not None:
+            return ResourceTarget(kinds.by_name(kind), namespace, name)
+    call.require(_right(candidates[0], namespace, name))
+    raise NotFound(f'{question.kind or "workload"} "{name}" not found in namespace "{namespace}"')
+
+
+def _may_read(call: Call, kind: str, namespace: str, name: str) -> bool:
+    return call.may(_right(kind, namespace, name))
+
+
+def _right(kind: str, namespace: str, name: str) -> Attributes:
+    row = kinds.by_name(kind)
+    return Attributes("get", row.group, row.plural, namespace=namespace, name=name)

@@ -1,0 +1,279 @@
+"""Let the controllers and the scheduler work on a copy of the state until nothing is left to do.
+
+A leader's loops wait for commits and timers, and look at everything first. Here the same deciders run one after the
+other, only for what the question has changed, and the clock jumps to the next moment at which one of them wants to
+look again. After each decision the master's other tasks get their turn.
+
+Workers act last, when everybody else has seen what they are to do. So a Service is seen without endpoints if it would
+be for however short a time.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import functools
+import math
+from collections.abc import Iterable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
+from weakref import WeakValueDictionary
+
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import kinds, selectors
+from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
+from orchestr8.api.pods.pod import Pod
+from orchestr8.clock import Clock
+from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, from_code
+from orchestr8.master.apiserver.admission.controller_pods import admit_pods
+from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
+from orchestr8.master.batches import TransactionStep, transaction
+from orchestr8.master.controllers import Controller, Moment
+from orchestr8.master.controllers.disruption import eviction_allowance
+from orchestr8.master.controllers.failure_detector import FailureDetector
+from orchestr8.master.controllers.key_queue import KeyQueue
+from orchestr8.master.controllers.registry import ControllerSettings, controllers
+from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.cycle import schedule
+from orchestr8.master.scheduler.decisions import binding_decisions, pending_decision, transaction_step
+from orchestr8.master.scheduler.loop import next_round, read_cache
+from orchestr8.master.scheduler.queue import SchedulingQueue
+from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
+from orchestr8.store.command import Key, Result, Txn, encode_batch
+from orchestr8.store.state import State
+from orchestr8.store.view import Change, View
+
+# After so long without a change the copy is at rest: no pod waits longer for a lost node, unless it says so itself.
+REST_SECONDS = limits.PATIENT_EVICTION_SECONDS + 30
+# These act because time passes, whatever the question is.
+_BY_CALENDAR = frozenset({"cronjob-controller", "event-expiry-controller", "pod-garbage-collector"})
+_REFUSAL = "Error creating: "
+
+
+class TooMuchWork(Exception):
+    """Raised when a trial has written more than limits.WHATIF_WRITES objects."""
+
+
+class _TrialClock(Clock):
+    def __init__(self, start: dt.datetime, workers: Workers) -> None:
+        super().__init__()
+        self._start = start
+        self._workers = workers
+
+    def now(self) -> dt.datetime:
+        return self._start + dt.timedelta(seconds=self._workers.seconds)
+
+
+class Trial:
+    """Holds the copy, which is the store of ``deps``, and what was seen while it changed.
+
+    ``before``: the state as it was. ``pods``: the last version of each pod that has changed, by uid, in the order of
+    their first changes. ``fewest_endpoints``: by Service. ``refusals``: why workloads may not create pods.
+    """
+
+    def __init__(self, real: ApiDeps, cluster_cidr: str) -> None:
+        view = real.store.view()
+        self.before = State.copy_of(view, kinds.LEVEL).view()
+        self.pods: dict[str, Pod] = {}
+        self.fewest_endpoints: dict[Key, int] = {}
+        self.refusals: dict[tuple[Key, str], str] = {}  # with the name of the controller
+        self.lost_nodes: set[str] = set()
+        self.cache = SchedulerCache()
+        self._state = State.copy_of(view, kinds.LEVEL)
+        self._workers = Workers(view)
+        clock = _TrialClock(real.clock.now(), self._workers)
+        self.deps = replace(real, store=self, clock=clock, audit=None, quota_locks=WeakValueDictionary(), real=real)
+        self.detector = FailureDetector(self._workers, LONG_AGO_SECONDS, real.eviction_seconds)
+        settings = ControllerSettings(
+            cluster_cidr=cluster_cidr,
+            service_cidr=real.service_cidr,
+            node_port_range=real.node_port_range,
+            eviction_seconds=real.eviction_seconds,
+            trust=real.trust,
+        )
+        deciders = (each for each in controllers(settings, real.names, self.detector) if each.name not in _BY_CALENDAR)
+        self._controllers = [(each, KeyQueue(0.0)) for each in deciders]
+        self._nodes = self._workers.controller(), KeyQueue(0.0)
+        self._waiting = SchedulingQueue()
+        self._changed_services: set[Key] = set()
+
+    async def begin(self) -> None:
+        """Read what the scheduler knows, and take over the pods that wait for a node or for their end."""
+        self.cache = await read_cache(self.view())
+        for pod in self.cache.pods.values():
+            if pod.is_pending and not pod.gates:
+                self._waiting.add(pod)
+            elif pod.is_terminating:
+                self._nodes[1].add(Key("Pod", *pod.key))
+
+    # -- as the API server's store --------------------------------------------------------------------
+
+    @property
+    def revision(self) -> int:
+        return self._state.revision
+
+    def view(self) -> View:
+        return self._state.view()
+
+    async def read_barrier(self) -> int:
+        return self.revision
+
+    def watch(self, since_revision: int, topic: Key | None = None) -> AbstractAsyncContextManager[WatchStream]:
+        raise NotFound("a copy of the state cannot be watched")
+
+    async def propose(self, txn: Txn) -> Result:
+        await trio.lowlevel.checkpoint()
+        (result,) = self._state.apply(encode_batch([txn]))
+        if result.error:
+            raise from_code(result.error, result.message)
+        for change in self._state.since(self.cache.revision):
+            self._follow(change)
+        return result
+
+    # -- running --------------------------------------------------------------------------------------
+
+    @property
+    def now(self) -> Moment:
+        return Moment(self.deps.clock.now(), self._workers.seconds)
+
+    def lose(self, nodes: Iterable[str]) -> None:
+        """Let these nodes fall silent now."""
+        view = self.view()
+        for name in nodes:
+            self.lost_nodes.add(name)
+            self._workers.silent_since.setdefault(name, self._workers.seconds)
+            node = view.stored("Node", "", name)
+            self._wake(Change(self.revision, Key("Node", "", name), node, node))
+            for pod in view.pods_on(name):
+                services = view.services_selecting(pod.metadata.namespace, pod.metadata.labels)
+                self._changed_services.update(Key("Service", pod.metadata.namespace, s.metadata.name) for s in services)
+        self._count_endpoints()
+
+    async def settle(self, rest_seconds: float = REST_SECONDS) -> None:
+        """Run until nothing has changed for so long. Raises TooMuchWork."""
+        quiet_seconds = 0.0
+        while True:
+            revision = self.revision
+            while await self._step():
+                pass
+            quiet_seconds = quiet_seconds if self.revision == revision else 0.0
+            due = min(queue.next_due() for _, queue in self._controllers) - self._workers.seconds
+            if quiet_seconds >= rest_seconds or due == math.inf:
+                return
+            # A lost node is looked at each second: ever longer jumps keep that cheap.
+            jump = min(max(due, quiet_seconds, 1.0), rest_seconds - quiet_seconds)
+            self._workers.seconds += jump
+            quiet_seconds += jump
+
+    def ready_endpoints(self, view: View, service: Key) -> int:
+        """Count the endpoints of a Service that take traffic and, in the copy, are on no lost node."""
+        lost = () if view is self.before else self.lost_nodes
+        slices = view.matching(EndpointSlice, service.namespace, selectors.from_labels({SERVICE_NAME: service.name}))
+        return len(
+            {
+                each.target_ref.name if each.target_ref is not None else each.addresses
+                for one in slices
+                for each in one.endpoints
+                if each.conditions.ready is not False and each.node_name not in lost
+            }
+        )
+
+    async def _step(self) -> bool:
+        """Let the first act who has something to do, and return whether anybody had."""
+        if any([await self._run(*each) for each in self._controllers]):
+            return True
+        self._count_endpoints()
+        if self._waiting:
+            await self._schedule()
+            return True
+        return await self._run(*self._nodes)
+
+    async def _run(self, controller: Controller, queue: KeyQueue) -> bool:
+        """Let a controller look at the keys that are due, each once."""
+        keys = list(iter(functools.partial(queue.pop, self._workers.seconds), None))
+        for key in keys:
+            await self._take_turn()
+            view, now = self.view(), self.now
+            plan = within_namespace_limits(view, key, controller.decide(view, key, now), now.wall)
+            queue.done(key, now.monotonic_seconds)
+            if plan.wake_at is not None:
+                queue.add_at(key, now.monotonic_seconds + max(0.01, (plan.wake_at - now.wall).total_seconds()))
+            refusal = next((each.message for each in plan.events if each.reason == "FailedCreate"), "")
+            try:
+                for txn in transactions(view, key, plan, now.wall, self.deps.names, self.deps.eviction_seconds):
+                    await self.propose(await admit_pods(self.deps, controller.name, txn))
+            except (Conflict, AlreadyExists, NotFound):
+                queue.add_at(key, now.monotonic_seconds + 1)
+            except Orchestr8Error as error:
+                refusal = error.message
+            if refusal:
+                self.refusals[key, controller.name] = refusal.removeprefix(_REFUSAL)
+            else:
+                self.refusals.pop((key, controller.name), None)
+        return bool(keys)
+
+    async def _schedule(self) -> None:
+        await self._take_turn()
+        allowance = functools.partial(eviction_allowance, self.view(), self.now.wall)
+        plan = schedule(next_round(self._waiting, self.cache), self.cache, 0, allowance)
+        decisions = binding_decisions(plan, self.view())
+        nominations = {each.pod.key: each for each in plan.nominations}
+        for pod, refusal in plan.unschedulable:
+            self._waiting.add_unschedulable(pod, refusal.retry_events)
+            decisions.append(pending_decision(pod, refusal, nominations.get(pod.key)))
+        for decision in decisions:
+            step = transaction_step(decision, self.view(), self.now.wall, self.deps.names)
+            if step is not None:
+                await self.propose(transaction("", [_without_events(step)]))
+            elif decision.node_name:  # another pod of this round has taken its volume
+                self._waiting.add(self.cache.pods[decision.pod.key])
+
+    async def _take_turn(self) -> None:
+        if self.revision - self.before.revision > limits.WHATIF_WRITES:
+            raise TooMuchWork
+        await trio.lowlevel.checkpoint()
+
+    def _follow(self, change: Change) -> None:
+        events = self.cache.apply(change)
+        self._wake(change)
+        changed_pods = self.cache.take_changed_pods()
+        stored = change.after or change.before
+        obj = stored.obj if stored is not None else None
+        if isinstance(obj, Pod):
+            self.pods[obj.metadata.uid] = obj
+            pod = self.cache.pods.get(change.key[1:])
+            if pod is not None and pod.is_pending:
+                changed_pods.append(pod)
+            else:
+                self._waiting.discard(change.key[1:])
+        elif isinstance(obj, EndpointSlice):
+            self._changed_services.add(Key("Service", change.key.namespace, obj.metadata.labels.get(SERVICE_NAME, "")))
+        elif change.key.kind == "Service":
+            self._changed_services.add(change.key)
+        for each in changed_pods:
+            if each.is_pending and not each.gates:
+                self._waiting.add(each)
+        self._waiting.retry_after(events)
+
+    def _wake(self, change: Change) -> None:
+        view = self.view()
+        for controller, queue in (*self._controllers, self._nodes):
+            if controller.kinds is None or change.key.kind in controller.kinds:
+                for key in controller.affected(change, view):
+                    queue.add(key)
+
+    def _count_endpoints(self) -> None:
+        for service in self._changed_services:
+            ready = self.ready_endpoints(self.view(), service)
+            self.fewest_endpoints[service] = min(ready, self.fewest_endpoints.get(service, ready))
+        self._changed_services.clear()
+
+
+def _without_events(step: TransactionStep) -> TransactionStep:
+    """Leave out the events of a decision, which nobody would read."""
+    return TransactionStep(
+        tuple(each for each in step.compares if each.key.kind != "Event"),
+        tuple(each for each in step.writes if each.key.kind != "Event"),
+    )
