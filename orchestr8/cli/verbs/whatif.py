@@ -32,7 +32,7 @@ Examples:
   orchestr8 whatif add 20 web           do 20 more replicas fit, and what would make them fit?
   orchestr8 whatif apply -f web.yaml    what its roll-out would do
 
-It ends with 1 if something would not run, not be reachable or not be done.
+It ends with 11 if something would not run, not be reachable or not be done.
 """
 )
 def whatif() -> None:

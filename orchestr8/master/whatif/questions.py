@@ -147,8 +147,8 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
     if lost and 2 * left <= len(voters):
         findings.paralysis = "the masters would have no quorum"
         findings.notes.append(
-            f"{left} of {len(voters)} masters would be left, which is no quorum: pods on other nodes run on, but nothing"
-            " is replaced or can be changed until a master is back"
+            f"{left} of {len(voters)} masters would be left, which is no quorum: pods on other nodes run on, but"
+            " nothing is replaced or can be changed until a master is back"
         )
         return
     if lost:
