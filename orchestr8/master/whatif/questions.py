@@ -125,9 +125,7 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
                 if refusal.status == 429 and budgets:
                     reason = answers[budgets] = f"budget {', '.join('/'.join(each) for each in budgets)}"
                     for key in budgets:
-                        findings.budgets[key] = BudgetOutcome(
-                            *key, False, "pods leave as successors get ready"
-                        )
+                        findings.budgets[key] = BudgetOutcome(*key, False, "pods leave as successors get ready")
         if reason:
             findings.waits[pod.metadata.uid] = reason
             refused.append(pod)
