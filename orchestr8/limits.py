@@ -70,6 +70,7 @@ RULES_CPU_SECONDS = 1.0  # for all rules of a custom object; a usual rule takes 
 AUDIT_WAITING = 10_000  # audit entries that wait for the disk; above: counted and dropped
 AUDIT_FILE_BYTES = 50 * MIB
 AUDIT_FILES = 10
+AUDIT_SEARCH_BYTES = 32 * MIB  # of its log a master searches for one request; the answer says where to go on
 
 # -- objects and the store ----------------------------------------------------------------------------
 OBJECT_BYTES = 1_536 * KIB  # what Kubernetes' store takes in one request
@@ -208,6 +209,16 @@ SOURCE_OBJECTS = 1_000
 # -- events ---------------------------------------------------------------------------------
 EVENT_KEEP_SECONDS = 3_600  # Kubernetes keeps events for an hour too
 EVENTS_KEPT = 5_000
+
+# -- what changed: in the memory and on the disk of each master, beside the store ---------------------------
+REVISIONS_KEEP_SECONDS = 7 * 86_400  # also of notes
+REVISIONS_KEPT = 30_000
+REVISIONS_BYTES = 64 * MIB  # an update counts with the object before and after
+REVISIONS_PER_OBJECT = 100
+REVISIONS_BYTES_PER_OBJECT = 8 * MIB  # two updates of the largest object
+NOTES_KEPT = 50_000  # on timelines: placements, restarts, events
+NOTES_BYTES = 16 * MIB
+NOTES_PER_OBJECT = 500
 
 assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_BATCH_BYTES <= RPC_FRAME_BYTES
 # A frame holds messages up to half an entry and one more, whose entry holds as much and one transaction more.

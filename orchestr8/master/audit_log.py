@@ -17,6 +17,7 @@ import os
 import shutil
 import sys
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
 
 import msgspec
@@ -137,6 +138,11 @@ def _own_api_action(request: Request) -> _Action | None:
     match request.path.removeprefix(OWN_API).split("/"):
         case ["volumes", namespace, claim, verb]:
             return _Action(verb, "volumes", namespace, claim)
+        case ["history", "object" | "revert" as verb] if verb == "object" or request.method == "POST":
+            resource, namespace, name = map(request.query.text, ("resource", "namespace", "name"))
+            return _Action(
+                "get" if verb == "object" else verb, f"{resource[:_MAX_NAME_CHARS]}/history", namespace, name
+            )
         case ["backups", name]:
             return _Action("get", "backups", name=name)
         case ["backups" | "masters" | "nodes" as resource, name, verb]:
@@ -234,7 +240,7 @@ class RotatingFile:
     ) -> None:
         self._folder = folder
         self._max_bytes = max_bytes
-        self._max_files = max_files
+        self._files = log_files(folder, max_files)
 
     def write(self, lines: bytes) -> None:
         """Append lines. Raises OSError, also when the Raft log needs the remaining space."""
@@ -244,12 +250,13 @@ class RotatingFile:
             raise OSError("the disk is nearly full")
         file = self._folder / FILE_NAME
         if file.exists() and file.stat().st_size + len(lines) > self._max_bytes:
-            for number in range(self._max_files - 1, 0, -1):
-                rotated = self._path(number - 1)
-                if rotated.exists():
-                    rotated.replace(self._path(number))
+            for older, newer in pairwise(reversed(self._files)):
+                if newer.exists():
+                    newer.replace(older)
         with open(file, "ab", opener=lambda name, flags: os.open(name, flags, 0o600)) as opened:
             opened.write(lines)
 
-    def _path(self, number: int) -> Path:
-        return self._folder / (f"{FILE_NAME}.{number}" if number else FILE_NAME)
+
+def log_files(folder: Path, count: int = limits.AUDIT_FILES) -> list[Path]:
+    """Return the paths that the log's files may have, newest first."""
+    return [folder / (f"{FILE_NAME}.{number}" if number else FILE_NAME) for number in range(count)]

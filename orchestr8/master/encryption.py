@@ -7,7 +7,7 @@ the clear as long as an upgrade can be taken back, since that version could not 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Protocol
 
 import msgspec
@@ -26,6 +26,8 @@ from orchestr8.wakeup import next_tick
 ENCRYPTION_METHOD = "master.encryption"
 _LOOK_SECONDS = 2.0
 _PAUSE_SECONDS = 30.0  # after a failure, such as a full disk
+
+Reencrypt = Callable[[], Awaitable[None]]  # puts files under the newest key, or raises OSError
 
 
 class EncryptionAnswer(msgspec.Struct, frozen=True):
@@ -51,8 +53,8 @@ class StateEncryption:
         self._keys = keys
         self.generation = 0  # all on the disk has a key at least as new; 0: some of it is in the clear
 
-    async def run(self, store: JournalStore) -> None:
-        """Keep all files under the wanted key; never returns."""
+    async def run(self, store: JournalStore, *other_files: Reencrypt) -> None:
+        """Keep all files under the wanted key; never returns. ``other_files`` are those of others who use the keys."""
         began = trio.current_time()
         while True:
             wanted = generation_due(self._keys.generation, wanted_generation(store.view()), trio.current_time() - began)
@@ -60,7 +62,7 @@ class StateEncryption:
                 await trio.sleep_until(next_tick(_LOOK_SECONDS))
                 continue
             try:
-                if await self._reach(wanted, store):
+                if await self._reach(wanted, store, other_files):
                     self.generation = wanted
                     get_logger().info("the state on this disk is encrypted", generation=wanted)
                 else:
@@ -69,12 +71,14 @@ class StateEncryption:
                 get_logger().error("the state on this disk cannot be encrypted anew", why=str(error))
                 await trio.sleep(_PAUSE_SECONDS)
 
-    async def _reach(self, generation: int, store: JournalStore) -> bool:
+    async def _reach(self, generation: int, store: JournalStore, other_files: Iterable[Reencrypt]) -> bool:
         await trio.to_thread.run_sync(self._keys.ensure_generation, generation)
         if await self._disk.outdated():
             await store.begin_segment()
         done = await self._disk.reencrypt()
         if done:
+            for reencrypt in other_files:
+                await reencrypt()
             await trio.to_thread.run_sync(self._keys.remove_older)
         return done
 

@@ -38,6 +38,7 @@ from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.apiserver.verbs import pod_questions, problems
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
 from orchestr8.master.audit_log import AuditLog, open_log
+from orchestr8.master.audit_search import AuditSearch
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, PortProbe, probe_port
 from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
@@ -47,6 +48,8 @@ from orchestr8.master.dashboard import live
 from orchestr8.master.dashboard.sessions import Sessions
 from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
+from orchestr8.master.history import route as history_route
+from orchestr8.master.history.recorder import History
 from orchestr8.master.kubelet_access import kubelet_access_service
 from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
 from orchestr8.master.logs.route import LogsRoute
@@ -55,6 +58,7 @@ from orchestr8.master.nodes.host_probes import HostProber, Ping
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.protocols import OtherMasters
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.state_lock import exclusive_state
@@ -116,6 +120,7 @@ class MasterContext:
     instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
     key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
     inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
+    history: EncryptedDisk | None = None  # None: the history reaches only as far back as watches do
 
 
 class ServeApi(Protocol):
@@ -146,7 +151,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
         keys = await trio.to_thread.run_sync(EncryptionKeys, folder / "pki", chance)
         if written_at is None:
             await trio.to_thread.run_sync(keys.ensure_generation, FIRST)
-        async with FolderDisk(folder / "raft") as plain:
+        async with FolderDisk(folder / "raft") as plain, FolderDisk(folder / "history") as history:
             disk = EncryptedDisk(plain, keys)
             encryption = StateEncryption(disk, keys)
             context = MasterContext(
@@ -165,6 +170,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 Instruments.of(settings.master.name, master=settings.master),
                 key_folder=tls,
                 inbox=Inbox(MASTER),
+                history=EncryptedDisk(history, keys),
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
@@ -183,7 +189,9 @@ async def serve_master(
     members = {**settings.members, me: own_rpc_address(settings)}
     offered = RpcService()
     raft_settings = RaftSettings(node_id=me, members=members)
-    async with open_store(raft_settings, context.network, context.disk, context.chance, offered) as store:
+    async with open_store(
+        raft_settings, context.network, context.disk, context.chance, offered, context.clock
+    ) as store:
         nodes = NodeService(
             store,
             me=me,
@@ -224,7 +232,14 @@ async def serve_master(
         sessions = Sessions(deps, server, context.chance, nodes.workers.ask_masters)
         offered.include(sessions.service())
         deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
+        history = History(store, context.clock, context.history)
+        others = OtherMasters(lambda: store.members().members.keys() - {me}, nodes.workers.open_master_stream)
+        audit = AuditSearch(me, settings.master.audit, Path(settings.master.data_dir) / "audit", others)
+        offered.include(history.service())
+        offered.include(audit.service())
         routes: dict[str, OwnRoute] = {
+            "audit": audit.answer,
+            "history": functools.partial(history_route.answer, history),
             "logs": LogsRoute().answer,
             "usage": usage_history.answer,
             "session": sessions.answer,
@@ -244,8 +259,12 @@ async def serve_master(
                 nursery.start_soon(drive_upgrades, store, hosts, context.names)
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)
+            other_files = []
+            if context.history is not None:
+                nursery.start_soon(history.run, others)
+                other_files.append(functools.partial(history.reencrypt, context.history.outdated))
             if context.encryption is not None:
-                nursery.start_soon(context.encryption.run, store)
+                nursery.start_soon(context.encryption.run, store, *other_files)
             if backups is not None:
                 nursery.start_soon(backups.keeper.run)
             rpc_address = host_port(settings.master.listen, settings.master.rpc_port)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from orchestr8.errors import Orchestr8Error
 from orchestr8.rpc.service import MessageStream, RpcPeer
@@ -32,6 +32,13 @@ class NodeStore(StateReader, Protocol):
 
     async def propose(self, txn: Txn) -> Result: ...
     async def read_barrier(self) -> int: ...
+
+
+class OtherMasters(NamedTuple):
+    """Names the other masters, and opens a stream to one: ``open_stream(name, method, params)`` raises Unavailable."""
+
+    names: Callable[[], Collection[str]]
+    open_stream: Callable[[str, str, dict[str, Any]], AbstractAsyncContextManager[MessageStream]]
 
 
 class PeerConnection(Protocol):

@@ -1,0 +1,4 @@
+"""Remember what changed, who did it and what happened then, and bring earlier versions back.
+
+Every master derives the same entries from its own log and keeps them beside the store (docs/design/history.md).
+"""

@@ -1,0 +1,145 @@
+"""Keep the history in one file of checksummed blocks, which grows at its end and is written anew from time to time.
+
+Each new file has the next number: a disk may hold a file open by its name, and no part of a key stream is used twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.errors import CorruptState
+from orchestr8.master.history.ledger import Entry
+from orchestr8.raft.files import blocks
+from orchestr8.raft.files.disk import Disk
+from orchestr8.raft.health.disk_reserve import reserve_bytes
+
+_PREFIX = "entries-"
+_READ_BYTES = 4 * limits.MIB
+_BATCH_BYTES = 256 * limits.KIB
+
+Gap = tuple[int, int]  # the revisions after the first number, up to the second
+
+
+class Batch(msgspec.Struct, frozen=True, array_like=True):
+    """Hold entries for the file or for another master.
+
+    With this batch everything up to ``revision`` has come, except for ``gaps``; 0 says that more batches follow.
+    """
+
+    revisions: list[Entry]
+    notes: list[Entry]
+    revision: int = 0
+    gaps: list[Gap] = []
+
+
+_decoder = msgspec.msgpack.Decoder(Batch)
+
+
+def encoded(whole: Batch) -> Iterator[bytes]:
+    """Yield a batch of any size as small ones."""
+    for part in _parts(whole.revisions):
+        yield msgspec.msgpack.encode(Batch(part, []))
+    for part in _parts(whole.notes):
+        yield msgspec.msgpack.encode(Batch([], part))
+    yield msgspec.msgpack.encode(Batch([], [], whole.revision, whole.gaps))
+
+
+def decoded(payload: bytes) -> Batch:
+    """Return what ``encoded`` yielded. Raises CorruptState."""
+    try:
+        return _decoder.decode(payload)
+    except msgspec.MsgspecError as error:
+        raise CorruptState(f"a batch of the history cannot be read: {error}") from error
+
+
+def _parts(entries: list[Entry]) -> Iterator[list[Entry]]:
+    start = size_bytes = 0
+    for end, entry in enumerate(entries, start=1):
+        size_bytes += entry.size_bytes
+        if size_bytes >= _BATCH_BYTES or end == len(entries):
+            yield entries[start:end]
+            start, size_bytes = end, 0
+
+
+class HistoryFile:
+    """Read and write the file in a folder of its own. Every method raises OSError.
+
+    ``size_bytes`` is 0 while nothing may be appended: without a file, and when its end is not known to be whole.
+    """
+
+    def __init__(self, disk: Disk) -> None:
+        self.size_bytes = 0
+        self._disk = disk
+        self._number = 0
+
+    async def read(self) -> list[bytes]:
+        """Return the encoded batches up to the last whole one. Raises CorruptState."""
+        suffixes = (name.removeprefix(_PREFIX) for name in await self._disk.names())
+        self._number = max((int(suffix) for suffix in suffixes if suffix.isdecimal()), default=0)
+        await self._remove_others()
+        pieces: list[bytes] = []
+        while self._number and (piece := await self._disk.read(self._name, len(pieces) * _READ_BYTES, _READ_BYTES)):
+            pieces.append(piece)
+        content = b"".join(pieces)
+        payloads, end = blocks.read(self._name, content)
+        self.size_bytes = end if end == len(content) else 0
+        return payloads
+
+    async def append(self, batch: Batch) -> None:
+        await self._check_space()
+        offset, self.size_bytes = self.size_bytes, 0
+        for data in _joined(_blocks(offset, batch)):
+            await self._disk.append(self._name, offset, data)
+            offset += len(data)
+        self.size_bytes = offset
+
+    async def replace(self, batch: Batch) -> None:
+        self.size_bytes = 0
+        await self._check_space()
+        sizes: list[int] = []
+
+        def measured() -> Iterator[bytes]:
+            for block in _blocks(0, batch):
+                sizes.append(len(block))
+                yield block
+
+        await self._disk.replace(f"{_PREFIX}{self._number + 1}", measured())
+        self._number += 1
+        await self._remove_others()
+        self.size_bytes = sum(sizes)
+
+    @property
+    def _name(self) -> str:
+        return f"{_PREFIX}{self._number}"
+
+    async def _remove_others(self) -> None:
+        for name in await self._disk.names():
+            if name != self._name:
+                await self._disk.remove(name)
+
+    async def _check_space(self) -> None:
+        space = await self._disk.space()
+        if space.free_bytes < 2 * reserve_bytes(space.total_bytes):
+            raise OSError("the disk is nearly full, and the log needs the rest")
+
+
+def _blocks(offset: int, batch: Batch) -> Iterator[bytes]:
+    for payload in encoded(batch):
+        block = blocks.block(offset, payload)
+        offset += len(block)
+        yield block
+
+
+def _joined(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the pieces joined to few larger ones, since each append waits for the disk."""
+    joined = bytearray()
+    for piece in pieces:
+        joined += piece
+        if len(joined) >= _READ_BYTES:
+            yield bytes(joined)
+            joined.clear()
+    if joined:
+        yield bytes(joined)

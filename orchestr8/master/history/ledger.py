@@ -1,0 +1,152 @@
+"""Hold the entries of the history in the order of the store's revisions, within bounds. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import Counter, OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.store.command import Key
+
+CREATED, UPDATED, DELETED = "Created", "Updated", "Deleted"
+_ENTRY_BYTES = 100  # what an entry takes in the file, about, beside its texts
+
+
+class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Hold what the write at ``revision`` meant for the object ``key``: a revision of it, or a note about it.
+
+    ``author`` is "" for the cluster's own work. A revision has the object's JSON ``before`` and ``after``, b"" where
+    there was none. ``owner`` is the workload of a pod or Job, ``node`` where it happened. New fields go to the end.
+    """
+
+    revision: int
+    unix_millis: int
+    key: Key
+    reason: str
+    author: str = ""
+    message: str = ""
+    is_warning: bool = False
+    is_event: bool = False
+    node: str = ""
+    owner: Key | None = None
+    before: bytes = b""
+    after: bytes = b""
+
+    @property
+    def time(self) -> dt.datetime:
+        return dt.datetime.fromtimestamp(self.unix_millis / 1000, dt.UTC)
+
+    @property
+    def size_bytes(self) -> int:
+        return _ENTRY_BYTES + len(self.message) + len(self.before) + len(self.after)
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """Say how much a ledger holds. The bounds for one object keep a busy one from pushing out all others."""
+
+    entries: int
+    size_bytes: int
+    entries_per_object: int
+    bytes_per_object: int
+
+
+REVISION_BOUNDS = Bounds(
+    limits.REVISIONS_KEPT, limits.REVISIONS_BYTES, limits.REVISIONS_PER_OBJECT, limits.REVISIONS_BYTES_PER_OBJECT
+)
+NOTE_BOUNDS = Bounds(limits.NOTES_KEPT, limits.NOTES_BYTES, limits.NOTES_PER_OBJECT, limits.NOTES_BYTES)
+
+
+class Ledger:
+    """Keep at most one entry for each revision; the oldest make room for new ones."""
+
+    def __init__(self, bounds: Bounds) -> None:
+        self.size_bytes = 0
+        self._bounds = bounds
+        self._entries: OrderedDict[int, Entry] = OrderedDict()
+        self._by_key: dict[Key, list[Entry]] = {}
+        self._bytes_by_key: Counter[Key] = Counter()
+        self._owned: dict[Key, Counter[Key]] = {}
+
+    def __iter__(self) -> Iterator[Entry]:
+        return iter(self._entries.values())
+
+    def __reversed__(self) -> Iterator[Entry]:
+        return reversed(self._entries.values())
+
+    def __contains__(self, revision: int) -> bool:
+        return revision in self._entries
+
+    @property
+    def is_full(self) -> bool:
+        """Return whether entries may have gone for lack of room rather than by age."""
+        bounds = self._bounds
+        return len(self._entries) >= 0.9 * bounds.entries or self.size_bytes >= 0.9 * bounds.size_bytes
+
+    def of(self, key: Key) -> Sequence[Entry]:
+        """Return the entries of one object, oldest first."""
+        return self._by_key.get(key, ())
+
+    def owned_by(self, owner: Key) -> Iterable[Key]:
+        return self._owned.get(owner, ())
+
+    def after(self, revision: int) -> list[Entry]:
+        """Return the entries that are newer than ``revision``, oldest first."""
+        return list(takewhile(lambda entry: entry.revision > revision, reversed(self)))[::-1]
+
+    def add(self, entry: Entry) -> None:
+        """Add an entry that is newer than all others."""
+        key, bounds = entry.key, self._bounds
+        self._entries[entry.revision] = entry
+        own = self._by_key.setdefault(key, [])
+        own.append(entry)
+        self._bytes_by_key[key] += entry.size_bytes
+        self.size_bytes += entry.size_bytes
+        if entry.owner is not None:
+            self._owned.setdefault(entry.owner, Counter())[key] += 1
+        while len(own) > bounds.entries_per_object or self._bytes_by_key[key] > bounds.bytes_per_object:
+            self._remove(own[0])
+        while len(self._entries) > bounds.entries or self.size_bytes > bounds.size_bytes:
+            self._remove(next(iter(self)))
+
+    def merge(self, entries: Iterable[Entry]) -> None:
+        """Add entries of any age; those that are here already stay as they are."""
+        missing = {entry.revision: entry for entry in entries if entry.revision not in self._entries}
+        newer = self.after(min(missing)) if missing else []
+        for entry in newer:
+            self._remove(entry)
+        for entry in sorted((*newer, *missing.values()), key=lambda each: each.revision):
+            self.add(entry)
+
+    def expire(self, before_unix_millis: int) -> bool:
+        """Remove the entries from before that time, and return whether there were any."""
+        expired = [entry for entry in self if entry.unix_millis < before_unix_millis]
+        for entry in expired:
+            self._remove(entry)
+        return bool(expired)
+
+    def _remove(self, entry: Entry) -> None:
+        key = entry.key
+        del self._entries[entry.revision]
+        self._by_key[key].remove(entry)
+        self._bytes_by_key[key] -= entry.size_bytes
+        self.size_bytes -= entry.size_bytes
+        if not self._by_key[key]:
+            del self._by_key[key], self._bytes_by_key[key]
+        if entry.owner is not None:
+            owned = self._owned[entry.owner]
+            owned[key] -= 1
+            if not owned[key]:
+                del owned[key]
+            if not owned:
+                del self._owned[entry.owner]
+
+
+def oldest_kept_millis(now: dt.datetime) -> int:
+    """Return the time before which entries have expired, whether or not they have been removed yet."""
+    return int(1000 * (now.timestamp() - limits.REVISIONS_KEEP_SECONDS))

@@ -1,0 +1,208 @@
+"""Decide what a write tells for a timeline: placements, readiness, exits, the health of workloads, nodes, events. Pure.
+
+A note follows from the write alone, so that every master makes the same one, also when it replays its log.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from orchestr8.api import kinds
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.custom.object import kind_name
+from orchestr8.api.events import Event
+from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
+from orchestr8.api.status import condition_status, find_condition
+from orchestr8.api.well_known import POD_TEMPLATE_HASH
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import Job
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.master.history.ledger import DELETED, Entry
+from orchestr8.store.command import Key
+from orchestr8.store.view import Change
+
+Workload = Deployment | StatefulSet | DaemonSet
+HEALTHY, PROGRESSING, DEGRADED = "Healthy", "Progressing", "Degraded"
+_NOTED = frozenset({"DaemonSet", "Deployment", "Event", "Job", "Node", "Pod", "StatefulSet"})
+_BUILT_IN_GROUPS = frozenset(kind.group for kind in kinds.SERVED)
+# Events that come with every pod, or that say what a note says already.
+_ROUTINE = frozenset(
+    {
+        *("Completed", "Created", "NodeNotReady", "NodeReady", "Pulled", "Pulling", "SawCompletedJob", "Scheduled"),
+        *("Started", "SuccessfulCreate", "SuccessfulDelete"),
+    }
+)
+_ROUTINE_STOP = "Stopping container"
+_REPEAT_SECONDS = 600  # an event that comes again after so long is news
+_MESSAGE_CHARS, _NAME_CHARS = 400, 253
+
+
+class _Fact(NamedTuple):
+    reason: str
+    message: str
+    is_warning: bool = False
+
+
+def note_of(change: Change) -> Entry | None:
+    """Return the note that a write makes, if any. Of several facts the first gives the reason."""
+    if change.key.kind not in _NOTED:
+        return None
+    before, after = (side.obj if side is not None else None for side in (change.before, change.after))
+    if isinstance(after, Event):
+        return _event_note(change, before if isinstance(before, Event) else None, after)
+    facts = list(_facts(before, after))
+    newest = after or before
+    if not facts or newest is None:
+        return None
+    node, owner = place_of(newest)
+    message = "; ".join(fact.message for fact in facts if fact.message)[:_MESSAGE_CHARS]
+    is_warning = any(fact.is_warning for fact in facts)
+    when = change.revision, change.unix_millis
+    return Entry(*when, change.key, facts[0].reason, change.author, message, is_warning, node=node, owner=owner)
+
+
+def place_of(obj: Object) -> tuple[str, Key | None]:
+    """Return the node of a pod, and the workload that an object belongs to. A pod's ReplicaSet is passed over."""
+    node, owner = (obj.spec.node_name or "") if isinstance(obj, Pod) else "", controller_of(obj)
+    if owner is None:
+        return node, None
+    suffix = f"-{obj.metadata.labels.get(POD_TEMPLATE_HASH)}"
+    if owner.kind == "ReplicaSet" and owner.name.endswith(suffix):
+        return node, Key("Deployment", obj.metadata.namespace, owner.name.removesuffix(suffix))
+    return node, Key(_stored_kind(owner.kind, owner.api_version), obj.metadata.namespace, owner.name[:_NAME_CHARS])
+
+
+def is_healthy(workload: Workload) -> bool:
+    """Return whether the workload has pods, and all that it wants are of its template and available."""
+    wanted, updated, available, present = _counts(workload)
+    is_seen = (workload.status.observed_generation or 0) >= (workload.metadata.generation or 0)
+    return is_seen and wanted > 0 and updated == available == present == wanted
+
+
+def _counts(workload: Workload) -> tuple[int, int, int, int]:
+    """Return how many pods are wanted, of the template, available, and there at all."""
+    if isinstance(workload, DaemonSet):
+        nodes = workload.status
+        wanted = nodes.desired_number_scheduled or 0
+        return wanted, nodes.updated_number_scheduled or 0, nodes.number_available or 0, wanted
+    pods = workload.status
+    return workload.spec.replicas or 0, pods.updated_replicas or 0, pods.available_replicas or 0, pods.replicas or 0
+
+
+def _facts(before: Object | None, after: Object | None) -> Iterator[_Fact]:
+    match before, after:
+        case Pod() as pod, None if pod.metadata.deletion_timestamp is None:
+            yield _Fact(DELETED, "")
+        case Pod() | None as old, Pod() as pod:
+            yield from _pod_facts(old, pod)
+        case None, Node():
+            yield _Fact("Joined", "the node has joined the cluster")
+        case Node() as old_node, Node() as node:
+            yield from _node_facts(old_node, node)
+        case Job() as old_job, Job() as job:
+            ended = find_condition(job, "Complete", "Failed")
+            if ended is not None and ended.status == "True" != condition_status(old_job, ended.type):
+                yield _Fact(ended.type, ended.message or "", ended.type == "Failed")
+        case _ if isinstance(before, Workload) and isinstance(after, Workload):
+            yield from _health_facts(before, after)
+
+
+def _pod_facts(old: Pod | None, pod: Pod) -> Iterator[_Fact]:
+    if pod.spec.node_name and (old is None or not old.spec.node_name):
+        yield _Fact("Placed", f"placed on {pod.spec.node_name}")
+    if old is None or old.metadata.deletion_timestamp is not None:
+        return
+    if pod.metadata.deletion_timestamp is not None:
+        disruption = find_condition(pod, "DisruptionTarget")
+        yield _Fact(DELETED, (disruption.message or "") if disruption is not None else "")
+        return
+    known = {each.name: each for each in (*old.status.init_container_statuses, *old.status.container_statuses)}
+    for container in (*pod.status.init_container_statuses, *pod.status.container_statuses):
+        yield from _container_facts(known.get(container.name), container)
+    if pod.status.phase == "Failed" != old.status.phase and pod.status.reason:
+        yield _Fact(pod.status.reason, pod.status.message or "", is_warning=True)
+    if pod.status.is_ready and not old.status.is_ready:
+        yield _Fact("Ready", "ready")
+    elif old.status.is_ready and not pod.status.is_ready and not pod.has_finished:
+        condition = find_condition(pod, "Ready")
+        why = f": {condition.message}" if condition is not None and condition.message else ""
+        yield _Fact("NotReady", f"not ready{why}", is_warning=True)
+
+
+def _container_facts(old: ContainerStatus | None, container: ContainerStatus) -> Iterator[_Fact]:
+    ended = _last_end(container)
+    if ended is not None and (old is None or _identity(_last_end(old)) != _identity(ended)):
+        why = f" ({ended.reason})" if ended.reason not in (None, "Completed", "Error") else ""
+        yield _Fact("Exited", f"{container.name} exited with code {ended.exit_code}{why}", ended.exit_code != 0)
+    if container.restart_count > (old.restart_count if old is not None else 0):
+        yield _Fact("Restarted", f"{container.name} was started again (restart {container.restart_count})")
+
+
+def _last_end(container: ContainerStatus) -> ContainerStateTerminated | None:
+    return (container.state.terminated if container.state is not None else None) or container.last_state.terminated
+
+
+def _identity(ended: ContainerStateTerminated | None) -> object:
+    return (ended.container_id, ended.finished_at) if ended is not None else None
+
+
+def _node_facts(old: Node, node: Node) -> Iterator[_Fact]:
+    for condition in node.status.conditions:
+        was, holds = condition_status(old, condition.type) == "True", condition.status == "True"
+        if was == holds:
+            continue
+        if condition.type == "Ready":
+            yield _Fact("Ready" if holds else "NotReady", condition.message or "", not holds)
+        else:
+            yield _Fact(condition.type if holds else f"No{condition.type}", condition.message or "", holds)
+
+
+def _health_facts(old: Workload, new: Workload) -> Iterator[_Fact]:
+    if is_healthy(old) == is_healthy(new):
+        return
+    wanted, _, available, _ = _counts(new)
+    if is_healthy(new):
+        yield _Fact(HEALTHY, f"{available} of {wanted} pods are up to date and available")
+    elif old.metadata.generation != new.metadata.generation or _counts(old)[0] != wanted:
+        yield _Fact(PROGRESSING, f"{wanted} pods are wanted")
+    else:
+        yield _Fact(DEGRADED, f"{available} of {wanted} pods are available", is_warning=True)
+
+
+def _event_note(change: Change, old: Event | None, event: Event) -> Entry | None:
+    """Return a note for a new event, and for its 2nd, 4th, 8th ... repetition."""
+    reason, message, count = event.reason or "", (event.message or "").strip()[:_MESSAGE_CHARS], _count(event)
+    if reason in _ROUTINE or message.startswith(_ROUTINE_STOP):
+        return None
+    if old is not None and (count == _count(old) or not (count.bit_count() == 1 or _was_quiet(old, event))):
+        return None
+    about = event.involved_object
+    kind = _stored_kind(about.kind or "", about.api_version or "")
+    return Entry(
+        change.revision,
+        change.unix_millis,
+        Key(kind, about.namespace or "", (about.name or "")[:_NAME_CHARS]),
+        reason[:_NAME_CHARS],
+        change.author,
+        f"{message} ({count} times)" if count > 1 else message,
+        is_warning=event.type == "Warning",
+        is_event=True,
+        node=(event.source.host or "")[:_NAME_CHARS],
+    )
+
+
+def _count(event: Event) -> int:
+    return (event.series.count if event.series is not None else event.count) or 1
+
+
+def _was_quiet(old: Event, event: Event) -> bool:
+    then, now = old.last_timestamp, event.last_timestamp
+    return then is not None and now is not None and (now - then).total_seconds() >= _REPEAT_SECONDS
+
+
+def _stored_kind(kind: str, api_version: str) -> str:
+    is_built_in = api_version.rpartition("/")[0] in _BUILT_IN_GROUPS
+    return (kind if is_built_in else kind_name(kind, api_version))[: 2 * _NAME_CHARS]

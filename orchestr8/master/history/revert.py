@@ -1,0 +1,242 @@
+"""Plan the API requests that bring an earlier version of an object back, with all that was deleted with it. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import product
+
+import msgspec
+
+from orchestr8.api import codec, portable
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.apply.last_applied import LAST_APPLIED
+from orchestr8.api.authored import Document, authored_part, with_server_part
+from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.errors import Conflict, NotFound
+from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, right_to
+from orchestr8.master.history.ledger import CREATED, DELETED, Entry, Ledger
+from orchestr8.store.command import Key
+from orchestr8.store.view import View
+
+_VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
+_DEFINITION, _CLAIM = "CustomResourceDefinition", "PersistentVolumeClaim"
+_DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller makes an empty one in each new namespace
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """Hold one request, which turns ``live`` into ``wanted``; ``body`` is what it sends.
+
+    A step that ``waits`` cannot be tried before the first one has brought back its namespace or definition.
+    """
+
+    key: Key
+    names: KindNames
+    method: str
+    live: Document | None
+    wanted: Document
+    body: Document
+    content_type: str = "application/json"
+    waits: bool = False
+
+    @property
+    def path(self) -> str:
+        namespace = f"/namespaces/{self.key.namespace}" if self.key.namespace else ""
+        name = "" if self.method == "POST" else f"/{self.key.name}"
+        root = "apis" if self.names.group else "api"
+        return f"/{root}/{self.wanted['apiVersion']}{namespace}/{self.names.plural}{name}"
+
+    @property
+    def right(self) -> Attributes:
+        right = right_to(_VERBS[self.method], self.names, self.key)
+        return right if self.key.namespace or self.method != "POST" else msgspec.structs.replace(right, namespace="")
+
+
+@dataclass(slots=True)
+class RevertPlan:
+    """Hold the steps in their order, and what the user should know before. ``entry`` is the chosen revision."""
+
+    entry: Entry
+    steps: list[Step] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def id(self) -> str:
+        """Return a digest that stays the same while the user would be shown the same."""
+        shown = [(step.key, step.live and authored_part(step.live), authored_part(step.wanted)) for step in self.steps]
+        return hashlib.blake2b(msgspec.json.encode(shown, order="deterministic"), digest_size=12).hexdigest()
+
+
+def choose(entries: Sequence[Entry], label: str, *, to: int | None, before: int | None) -> tuple[Entry, bytes]:
+    """Return the chosen revision and the JSON to bring back. Without a choice it is what the last change replaced.
+
+    ``entries`` are those of the object ``label``, oldest first. Raises NotFound.
+    """
+    number = to if to is not None else before
+    if number is None:
+        entry = next((each for each in reversed(entries) if each.before), None)
+        if entry is None:
+            raise NotFound(f"{label} has no earlier version: nobody has changed or deleted it in the time that is kept")
+    else:
+        entry = find_revision(entries, label, number)
+    json = (entry.after or entry.before) if to is not None else entry.before
+    if not json:
+        raise NotFound(f"revision {entry.revision} created {label}, so there is nothing before it: delete it instead")
+    return entry, json
+
+
+def find_revision(entries: Sequence[Entry], label: str, number: int) -> Entry:
+    """Return the entry with that number. Raises NotFound."""
+    entry = next((each for each in entries if each.revision == number), None)
+    if entry is None:
+        known = ", ".join(str(each.revision) for each in entries[-5:]) or "none"
+        raise NotFound(f"{label} has no revision {number}; the newest that are kept: {known}")
+    return entry
+
+
+def plan_revert(entry: Entry, json: bytes, revisions: Ledger, view: View, reader: Reader) -> RevertPlan:
+    """Plan the way from now to ``json``, a version of the entry's object. Raises Conflict when there is none."""
+    plan, key, names = RevertPlan(entry), entry.key, names_of(entry.key.kind, view)
+    earlier: Document = msgspec.json.decode(json)
+    stored = view.stored(*key)
+    _check_possible(key, earlier, view)
+    if stored is None:
+        _add_creation(plan, key, names, earlier, view)
+    else:
+        live = msgspec.json.decode(stored.json)
+        body = _with_last_applied(
+            with_server_part(portable.with_assigned(portable.as_manifest(earlier), live), live), earlier
+        )
+        if authored_part(body) != authored_part(live):
+            plan.steps.append(Step(key, names, "PUT", live, body, body))
+    if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
+        own_steps = len(plan.steps)
+        _add_contents(plan, revisions, view, reader)
+        contents = sorted(plan.steps[own_steps:], key=lambda step: portable.apply_order(step.wanted))
+        plan.steps[own_steps:] = [replace(step, waits=stored is None) for step in contents]
+    return plan
+
+
+def _check_possible(key: Key, earlier: Document, view: View) -> None:
+    label = f"{key.kind.partition('.')[0].lower()} {key.name}"
+    stored, namespace = view.stored(*key), view.stored("Namespace", "", key.namespace)
+    if key.namespace and (namespace is None or namespace.obj.metadata.deletion_timestamp is not None):
+        raise Conflict(f"namespace {key.namespace} was deleted: `orchestr8 revert namespace/{key.namespace}` first")
+    if stored is not None and stored.obj.metadata.deletion_timestamp is not None:
+        volume = earlier["spec"].get("volumeName") if key.kind == _CLAIM else None
+        rescue = f"; to save its data, set spec.persistentVolumeReclaimPolicy of the volume {volume} to Retain now"
+        raise Conflict(f"{label} is still being deleted: revert it when it is gone{rescue if volume else ''}")
+    if stored is None and key.kind == "Node":
+        raise Conflict(f"{label} comes back with its host: run `orchestr8 join` there")
+    if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _living_owners(earlier, view)):
+        raise Conflict(f"{label} belongs to a workload, which makes new pods by itself")
+
+
+def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reader) -> None:
+    """Add the creation of everything that went with a namespace or a definition and is still missing."""
+    parent, hidden, finished, unserved = plan.entry, 0, 0, 0
+    defined = names_of_definition(codec.decode(_DEFINITION, parent.before)) if parent.key.kind == _DEFINITION else None
+    for entry in _deleted_with(parent, defined, revisions):
+        key, names = entry.key, defined or names_of(entry.key.kind, view)
+        document: Document = msgspec.json.decode(entry.before)
+        stored = view.stored(*key)
+        is_placeholder = (
+            (key.kind, key.name) == _DEFAULT_ACCOUNT
+            and stored
+            and portable.is_made_by_cluster(msgspec.json.decode(stored.json))
+        )
+        if portable.is_made_by_cluster(document) or (stored is not None and not is_placeholder):
+            continue
+        if not reader.sees(entry, names):
+            hidden += 1
+        elif portable.has_run(document):
+            finished += 1
+        elif names.plural == "*":
+            unserved += 1
+        else:
+            _add_creation(plan, key, names, document, view)
+    for count, why in (
+        (hidden, "objects that you may not read"),
+        (finished, "finished Jobs and pods, which would run again"),
+        (unserved, "objects whose definition is gone; revert that, and this again"),
+    ):
+        if count:
+            plan.notes.append(f"Left out ({count}): {why}.")
+
+
+def _deleted_with(parent: Entry, defined: KindNames | None, revisions: Ledger) -> Iterator[Entry]:
+    """Yield the deletions of the parent's contents, up to the moment at which the parent was made again."""
+    for entry in revisions.after(parent.revision):
+        if entry.key == parent.key and entry.reason == CREATED:
+            return
+        is_inside = entry.key.kind == defined.stored if defined else entry.key.namespace == parent.key.name
+        if is_inside and entry.reason == DELETED:
+            yield entry
+
+
+def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Document, view: View) -> None:
+    manifest = _with_last_applied(portable.as_manifest(earlier), earlier)
+    if owners := _living_owners(earlier, view):
+        manifest["metadata"]["ownerReferences"] = owners
+    if key.kind == _CLAIM:
+        _add_data(plan, key, manifest, earlier["spec"].get("volumeName"), view)
+    elif key.kind == "PersistentVolume":
+        plan.notes.append(f"Only the object of the volume {key.name} comes back, not data that were deleted with it.")
+    if (key.kind, key.name) == _DEFAULT_ACCOUNT:
+        plan.steps.append(Step(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
+    else:
+        plan.steps.append(Step(key, names, "POST", None, manifest, manifest))
+
+
+def _add_data(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
+    """Give the claim its volume again if that was kept, and say what became of its data."""
+    if not volume_name:
+        return
+    stored = view.stored("PersistentVolume", "", volume_name)
+    if stored is None or not _is_kept_for(stored.obj, key):
+        claim["spec"].pop("volumeName", None)
+        plan.notes.append(
+            f"The claim {key.name} comes back EMPTY: its volume was not kept for it."
+            f" `orchestr8 volume restore {key.name} FILE` brings its data back from a backup."
+        )
+        return
+    claim["spec"]["volumeName"] = volume_name
+    plan.notes.append(f"The claim {key.name} gets its data back: the volume {volume_name} was kept.")
+    live = msgspec.json.decode(stored.json)
+    if (live["spec"].get("claimRef") or {}).get("uid"):  # it still waits for the claim that is gone
+        reference = {name: item for name, item in live["spec"]["claimRef"].items() if name != "uid"}
+        wanted = {**live, "spec": {**live["spec"], "claimRef": reference}}
+        patch = {"spec": {"claimRef": {"uid": None}}}
+        plan.steps.append(Step(stored.key, names_of(stored.kind, view), "PATCH", live, wanted, patch, MERGE_PATCH))
+
+
+def _is_kept_for(volume: object, claim: Key) -> bool:
+    assert isinstance(volume, PersistentVolume)
+    reference = volume.spec.claim_ref
+    is_free = reference is None or (reference.namespace, reference.name) == (claim.namespace, claim.name)
+    is_going = (
+        volume.metadata.deletion_timestamp is not None or volume.spec.persistent_volume_reclaim_policy == "Delete"
+    )
+    return is_free and not is_going
+
+
+def _with_last_applied(document: Document, earlier: Document) -> Document:
+    """Return the document with the record of the earlier version's file, by which the next `apply` removes fields."""
+    text = (earlier["metadata"].get("annotations") or {}).get(LAST_APPLIED)
+    if text is not None:
+        document["metadata"]["annotations"] = {**document["metadata"].get("annotations", {}), LAST_APPLIED: text}
+    return document
+
+
+def _living_owners(document: Document, view: View) -> list[Document]:
+    """Return the references to owners that still exist. With any other the garbage collector would strike again."""
+
+    def lives(owner: Document) -> bool:
+        group, namespace = owner["apiVersion"].rpartition("/")[0], document["metadata"].get("namespace", "")
+        keys = product((owner["kind"], f"{owner['kind']}.{group}"), (namespace, ""), (owner["name"],))
+        return any((found := view.stored(*key)) is not None and found.obj.metadata.uid == owner["uid"] for key in keys)
+
+    return [owner for owner in document["metadata"].get("ownerReferences") or () if lives(owner)]

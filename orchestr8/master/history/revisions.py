@@ -1,0 +1,68 @@
+"""Decide which writes are revisions: what somebody changed through the API, and the deletion of what people made. Pure.
+
+A status, a lease and everything else that the cluster's own work changes is no revision.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from orchestr8.api import portable
+from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.meta import Object, controller_of
+from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, Entry
+from orchestr8.master.history.notes import place_of
+from orchestr8.store.stored import StoredObject
+from orchestr8.store.view import Change
+
+_NEVER = frozenset({"Event", "Lease"})
+_LEADER_RECORD = "control-plane.alpha.kubernetes.io/leader"  # an annotation that older programs use as their lease
+
+
+def revision_of(change: Change) -> Entry | None:
+    """Return the revision that a write makes, if any. A deletion counts when it is asked for, not when it ends."""
+    before, after = change.before, change.after
+    if change.key.kind in _NEVER or (before is None and not change.author):
+        return None
+    if before is None:
+        return _entry(change, CREATED, None, after)
+    if before.obj.metadata.deletion_timestamp is not None:
+        return None
+    if after is None or after.obj.metadata.deletion_timestamp is not None:
+        return _entry(change, DELETED, before, None) if change.author or _is_made_by_people(before) else None
+    if change.author and _authored(before.obj) != _authored(after.obj):
+        return _entry(change, UPDATED, before, after)
+    return None
+
+
+def _entry(change: Change, reason: str, before: StoredObject | None, after: StoredObject | None) -> Entry:
+    newest = after or before
+    assert newest is not None
+    node, owner = place_of(newest.obj)
+    return Entry(
+        change.revision,
+        change.unix_millis,
+        change.key,
+        reason,
+        change.author,
+        node=node,
+        owner=owner,
+        before=before.json if before is not None else b"",
+        after=after.json if after is not None else b"",
+    )
+
+
+def _is_made_by_people(stored: StoredObject) -> bool:
+    return controller_of(stored.obj) is None and not portable.is_made_by_cluster(msgspec.json.decode(stored.json))
+
+
+def _authored(obj: Object) -> tuple[Any, ...]:
+    """Return what two revisions differ in, without decoding or copying anything large."""
+    meta = obj.metadata
+    annotations = {key: text for key, text in meta.annotations.items() if key != _LEADER_RECORD}
+    if isinstance(obj, CustomObject):
+        return meta.labels, annotations, {name: item for name, item in obj.content.items() if name != "status"}
+    fields = (getattr(obj, name) for name in obj.__struct_fields__ if name not in ("metadata", "status"))
+    return meta.labels, annotations, *fields

@@ -1,0 +1,62 @@
+"""Tell who set each pod template of a workload, and for how long the workload was healthy with it. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import dataclass
+
+from orchestr8.api import codec
+from orchestr8.api.pods.pod import PodTemplateSpec
+from orchestr8.master.batches import key_of
+from orchestr8.master.history.ledger import DELETED, Entry, Ledger, oldest_kept_millis
+from orchestr8.master.history.notes import DEGRADED, HEALTHY, PROGRESSING, Workload, is_healthy
+
+
+@dataclass(slots=True)
+class Rollout:
+    """Hold one stretch of time with one template. Without ``since`` it began before the history, with any author."""
+
+    template: PodTemplateSpec
+    author: str = ""
+    since: dt.datetime | None = None
+    healthy_seconds: float = 0.0
+
+
+def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datetime) -> list[Rollout]:
+    """Return the rollouts of the live workload, oldest first. The last one has its present template."""
+    key, created = key_of(workload), workload.metadata.created_seconds
+    own = [entry for entry in revisions.of(key) if entry.reason != DELETED and _is_about(entry, workload)]
+    found = [Rollout(_template(key.kind, own[0].before))] if own and own[0].before else []
+    for entry in own:
+        template = _template(key.kind, entry.after)
+        if not found or found[-1].template != template:
+            found.append(Rollout(template, entry.author, entry.time))
+    if not found or found[-1].template != workload.spec.template:
+        found.append(Rollout(workload.spec.template))
+
+    turns = [
+        (entry.unix_millis / 1000, entry.reason == HEALTHY)
+        for entry in notes.of(key)
+        if entry.reason in (HEALTHY, PROGRESSING, DEGRADED) and not entry.is_event
+        if entry.unix_millis >= 1000 * created
+    ]
+    oldest = next(iter(notes), None)
+    recorded_since = oldest.unix_millis if oldest is not None else 1000 * now.timestamp()
+    begin = max(created, recorded_since / 1000, oldest_kept_millis(now) / 1000)
+    turns.insert(0, (begin, not turns[0][1] if turns else is_healthy(workload)))
+    ends = [moment for moment, _ in turns[1:]] + [now.timestamp()]
+    for (start, is_well), end in zip(turns, ends, strict=True):
+        if is_well:  # a new template ends a healthy stretch, so each stretch belongs to one rollout
+            begun = [each for each in found if each.since is None or each.since.timestamp() <= start]
+            (begun or found)[-1].healthy_seconds += max(0.0, end - start)
+    return found
+
+
+def _is_about(entry: Entry, workload: Workload) -> bool:
+    """Return whether the entry is about this workload, and not an earlier one of the same name."""
+    return workload.metadata.uid.encode() in entry.after
+
+
+def _template(kind: str, json: bytes) -> PodTemplateSpec:
+    workload: Workload = codec.decode(kind, json)
+    return workload.spec.template

@@ -1,0 +1,128 @@
+import random
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+import trio.testing
+
+from orchestr8.errors import NotFound, Unavailable
+from orchestr8.master.history.recorder import History
+from orchestr8.master.protocols import OtherMasters
+from orchestr8.pki.encryption_keys import EncryptionKeys
+from orchestr8.raft.files.disk import FolderDisk
+from orchestr8.raft.files.encrypted import EncryptedDisk
+from orchestr8.store.state import State
+from tests.unit.master.history.cluster import HistoryApi
+
+ALONE = OtherMasters(tuple, None)
+
+
+@pytest.fixture
+def keys(tmp_path):
+    keys = EncryptionKeys(tmp_path, random.Random(1))
+    keys.ensure_generation(1)
+    return keys
+
+
+@asynccontextmanager
+async def running(api, folder, keys, others=ALONE):
+    async with FolderDisk(folder / "history") as plain, trio.open_nursery() as nursery:
+        disk = EncryptedDisk(plain, keys)
+        history = History(api.store, api.deps.clock, disk)
+        nursery.start_soon(history.run, others)
+        await history.catch_up()
+        yield history, disk
+        await history.catch_up()
+        nursery.cancel_scope.cancel()
+
+
+async def write(api, *names):
+    for name in names:
+        await api.made("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": name}})
+
+
+def compact(api):
+    """Leave the store as a snapshot does: without its recent changes."""
+    api.store._local = State.load(api.store._local.dump())
+
+
+def names(history):
+    return [entry.key.name for entry in history.revisions]
+
+
+async def test_the_history_outlives_a_restart_and_a_new_key_and_is_never_in_the_clear(api, tmp_path, keys):
+    for name in ("telltale", "second"):
+        async with running(api, tmp_path, keys):
+            await write(api, name)
+        compact(api)
+    async with running(api, tmp_path, keys) as (history, disk):
+        keys.ensure_generation(2)
+        await history.reencrypt(disk.outdated)
+        keys.remove_older()
+    (file,) = (tmp_path / "history").iterdir()
+    assert b"telltale" not in file.read_bytes() and file.stat().st_mode & 0o777 == 0o600
+    async with running(api, tmp_path, keys) as (history, _):
+        assert names(history) == ["telltale", "second"]
+
+
+async def test_a_torn_write_is_made_good_from_the_log(api, tmp_path, keys):
+    async with running(api, tmp_path, keys):
+        await write(api, "a")
+    compact(api)
+    async with running(api, tmp_path, keys):
+        await write(api, "b")
+    (file,) = (tmp_path / "history").iterdir()
+    file.write_bytes(file.read_bytes()[:-3])
+    for _ in range(2):
+        async with running(api, tmp_path, keys) as (history, _):
+            assert names(history) == ["a", "b"]
+        compact(api)
+
+
+async def test_the_file_of_an_earlier_cluster_is_dropped(api, tmp_path, keys):
+    async with running(api, tmp_path, keys):
+        await write(api, "a", "b")
+    fresh = HistoryApi()
+    await write(fresh, "c")
+    async with running(fresh, tmp_path, keys) as (history, _):
+        await trio.testing.wait_all_tasks_blocked()
+        assert names(history) == ["c"]
+
+
+class Messages(list):
+    async def send(self, value):
+        self.append(value)
+
+    async def __aiter__(self):
+        for each in self[:]:
+            yield each
+
+
+async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api, tmp_path, keys):
+    async with running(api, tmp_path, keys):
+        await write(api, "a", "b")
+    await api.history.catch_up()
+    compact(api)
+    (file,) = (tmp_path / "history").iterdir()
+    file.write_bytes(file.read_bytes()[:530] + b"damage" + file.read_bytes()[536:])
+    await write(api, "c")
+    served = trio.Event()
+
+    @asynccontextmanager
+    async def open_stream(master, method, params):
+        if master != "whole":
+            raise Unavailable("down") if master == "down" else NotFound("an older version")
+        await api.history.service().streams[method](None, params, messages := Messages())
+        yield messages
+        served.set()
+
+    async with running(api, tmp_path, keys, OtherMasters(lambda: ("down", "old", "whole"), open_stream)) as (
+        history,
+        _,
+    ):
+        await served.wait()
+        await api.history.catch_up()
+        assert (list(history.revisions), history.gaps) == (list(api.history.revisions), [])
+    compact(api)
+    async with running(api, tmp_path, keys) as (history, _):
+        assert names(history) == ["a", "b", "c"]

@@ -1,0 +1,251 @@
+import base64
+
+import msgspec
+import pytest
+import trio
+
+from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment
+
+WEB = "deployments.apps/default/web"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+NAMES = {"plural": "pets", "singular": "pet", "kind": "Pet", "listKind": "PetList"}
+DEFINITION = {
+    "metadata": {"name": "pets.example.com"},
+    "spec": {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": NAMES,
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": SCHEMA}],
+    },
+}
+PETS = "/apis/example.com/v1/namespaces/default/pets"
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+
+
+def secret(value):
+    return {"metadata": {"name": "key"}, "data": {"k": base64.b64encode(value).decode()}}
+
+
+def establish(api):
+    stored = msgspec.json.decode(api.store.view().stored("CustomResourceDefinition", "", "pets.example.com").json)
+    conditions = [{"type": "Established", "status": "True"}]
+    api.write({**stored, "status": {"acceptedNames": NAMES, "conditions": conditions, "storedVersions": ["v1"]}})
+
+
+async def image(api):
+    return (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]["containers"][0]["image"]
+
+
+async def test_revisions_say_who_changed_what_and_leave_out_the_clusters_own_writes(api):
+    await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
+    live = await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    await api.made("PATCH", f"{DEPLOYMENTS}/web/status", {"status": {"replicas": 1}}, content_type=MERGE)
+    api.write({**live, "spec": {**live["spec"], "replicas": 7}})
+    await api.made("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, content_type=MERGE, who=ANN)
+    await api.made("PUT", f"{DEPLOYMENTS}/web?dryRun=All", deployment(image="never"))
+    await api.made("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", {"metadata": {"name": "web"}})
+    await api.made("DELETE", f"{DEPLOYMENTS}/web", who=ANN)
+
+    expected = [
+        ("Created", "ann", ""),
+        ("Updated", "kubernetes-admin", "spec.template.spec.containers[web].image: nginx:1 → nginx:2"),
+        ("Updated", "ann", "spec.replicas: 7 → 3"),
+        ("Deleted", "ann", ""),
+    ]
+    assert await api.lines("revisions", WEB) == expected
+    assert await api.lines("timeline") == expected
+    texts = await api.read("diff", WEB, revision=live["metadata"]["resourceVersion"])
+    assert texts["before"].replace("nginx:1", "nginx:2") == texts["after"] != texts["before"]
+
+
+async def test_a_change_and_a_deletion_are_reverted_as_the_caller(api):
+    first = await api.made("POST", DEPLOYMENTS, deployment())
+    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    third = await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
+    (step,) = (await api.read("revert", WEB))["steps"]
+    assert "nginx:3" in step["before"] and "nginx:2" in step["after"] and await image(api) == "nginx:3"
+
+    await api.revert(WEB)
+    assert await image(api) == "nginx:2"
+    await api.revert(WEB, to=first["metadata"]["resourceVersion"])
+    assert await image(api) == "nginx:1"
+    assert (await api.revert(WEB, to=first["metadata"]["resourceVersion"]))["steps"] == []
+    await api.revert(WEB, before=third["metadata"]["resourceVersion"])
+    await api.made("DELETE", f"{DEPLOYMENTS}/web")
+    await api.revert(WEB)
+    assert await image(api) == "nginx:2"
+    assert (await api.lines("revisions", WEB))[-1] == ("Created", "ann", "")
+
+
+async def test_what_is_older_than_the_history_comes_back_too_and_entries_expire(api, autojump_clock):
+    await api.made("POST", DEPLOYMENTS, deployment())
+    await trio.sleep(7 * 86_400 + 1)
+    assert await api.lines("revisions", WEB) == []
+    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="broken"))
+    await api.revert(WEB)
+    assert await image(api) == "nginx:1"
+
+
+async def test_nothing_is_written_but_what_was_shown(api):
+    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    plan = await api.read("revert", WEB)
+    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
+    for given in ({"plan": plan["plan"]}, {}):
+        assert (await api.history_call("revert", WEB, method="POST", **given)).status == 409
+    assert await image(api) == "nginx:3"
+
+
+@pytest.mark.parametrize(
+    ("what", "subject", "query", "status", "words"),
+    [
+        ("revert", WEB, {}, 404, "no earlier version"),
+        ("revert", WEB, {"to": 999}, 404, "no revision 999; the newest that are kept: 3"),
+        ("revert", WEB, {"before": 3}, 404, "nothing before it"),
+        ("revert", WEB, {"before": 3, "to": 3}, 400, "either"),
+        ("diff", WEB, {"revision": "x"}, 400, "whole number"),
+        ("diff", WEB, {}, 400, "number of a revision"),
+        ("revisions", "", {}, 400, "name an object"),
+        ("revisions", "pods//web", {}, 400, "namespace and name"),
+        ("revisions", "cats/default/tom", {}, 404, "no kind 'cats'"),
+        ("timeline", "", {"limit": 1001}, 400, "at most 1000"),
+        ("timeline", "", {"only": "x"}, 400, "changes, deletions or warnings"),
+        ("other", "", {}, 404, "timeline, revisions"),
+    ],
+)
+async def test_bad_questions_get_words(api, what, subject, query, status, words):
+    await api.made("POST", DEPLOYMENTS, deployment())
+    answer = await api.history_call(what, subject, **query)
+    assert (answer.status, words in answer.value["message"]) == (status, True), answer.body
+
+
+async def test_history_needs_the_right_to_get_and_differences_hide_a_secrets_values(api):
+    path, subject = "/api/v1/namespaces/default/secrets", "secrets/default/key"
+    await api.grant("bob", "edit", "other")
+    await api.made("POST", path, secret(b"first"))
+    changed = await api.made("PUT", f"{path}/key", secret(b"second"))
+    revision = changed["metadata"]["resourceVersion"]
+    for who in (VIEWER, BOB):
+        for what in ("timeline", "revisions", "diff", "object", "revert"):
+            assert (await api.history_call(what, subject, who=who, revision=revision)).status == 403
+        assert "Secret" not in str(await api.lines("timeline", fields=["kind"], who=who))
+    for what in ("timeline", "diff", "revert"):
+        body = (await api.history_call(what, subject, revision=revision)).body
+        assert b"changed" in body or b"*** (after)" in body
+        assert base64.b64encode(b"first") not in body and base64.b64encode(b"second") not in body
+    assert (await api.read("object", subject, revision=revision))["data"] == secret(b"second")["data"]
+
+
+async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):
+    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    plan = await api.read("revert", WEB, who=VIEWER)
+    assert plan["steps"][0]["problem"] == "you may not update deployments.apps here"
+    done = await api.read("revert", WEB, who=VIEWER, method="POST", plan=plan["plan"])
+    assert "forbidden" in done["steps"][0]["problem"] and await image(api) == "nginx:2"
+
+
+async def test_the_next_tenant_of_a_namespace_sees_nothing_of_the_one_before(api):
+    await api.made("POST", "/api/v1/namespaces/other/secrets", secret(b"first"))
+    await api.made("DELETE", "/api/v1/namespaces/other")
+    api.empty_namespace("other")
+    await api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "other"}})
+    await api.grant("bob", "admin", "other")
+    assert await api.lines("revisions", "secrets/other/key", who=BOB) == []
+    assert (await api.history_call("revert", "secrets/other/key", who=BOB)).status == 404
+    assert (await api.history_call("revert", "namespaces//other", who=BOB)).status == 404
+    assert len(await api.lines("revisions", "secrets/other/key")) == 2
+
+
+async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_of_data(api):
+    core = "/api/v1/namespaces/other"
+    await api.made("POST", "/apis/apps/v1/namespaces/other/deployments", deployment())
+    await api.made("POST", f"{core}/secrets", secret(b"first"))
+    await api.made("POST", f"{core}/services", {"metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}})
+    await api.made(
+        "POST", f"{core}/serviceaccounts", {"metadata": {"name": "default"}, "imagePullSecrets": [{"name": "key"}]}
+    )
+    await api.made("POST", f"{core}/configmaps", {"metadata": {"name": "unwanted"}})
+    await api.made("DELETE", f"{core}/configmaps/unwanted")
+    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}}
+    for name in ("done", "running"):
+        job = {"metadata": {"name": name}, "spec": {"template": template}}
+        job = await api.made("POST", "/apis/batch/v1/namespaces/other/jobs", job)
+        if name == "done":
+            api.write({**job, "status": {"conditions": [{"type": "Complete", "status": "True"}]}})
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "running", "uid": "u", "controller": True}
+    api.write({"kind": "Pod", "metadata": {"namespace": "other", "name": "p", "ownerReferences": [owner]}, **template})
+    for name in ("kept", "lost"):
+        claim = {"metadata": {"name": name}, "spec": {**CLAIM, "volumeName": name}}
+        uid = (await api.made("POST", f"{core}/persistentvolumeclaims", claim))["metadata"]["uid"]
+        if name == "kept":
+            spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
+            spec["claimRef"] = {"namespace": "other", "name": name, "uid": uid}
+            await api.made("POST", "/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
+
+    await api.made("DELETE", core, who=ANN)
+    early = await api.history_call("revert", "namespaces//other")
+    assert (early.status, "still being deleted" in early.value["message"]) == (409, True)
+    api.empty_namespace("other")
+    assert (await api.lines("revisions", "secrets/other/key"))[-1] == ("Deleted", "ann", "with namespace other")
+    assert "revert namespace/other" in (await api.history_call("revert", "secrets/other/key")).value["message"]
+
+    plan = await api.revert("namespaces//other")
+    assert [f"{each['action']} {each['kind']} {each['name']}" for each in plan["steps"]] == [
+        "create Namespace other",
+        "create ServiceAccount default",
+        "create Secret key",
+        "update PersistentVolume kept",
+        "create PersistentVolumeClaim kept",
+        "create PersistentVolumeClaim lost",
+        "create Service web",
+        "create Deployment web",
+        "create Job running",
+    ]
+    assert [note.partition(":")[0] for note in plan["notes"]] == [
+        "The claim kept gets its data back",
+        "The claim lost comes back EMPTY",
+        "Left out (1)",
+    ]
+    assert "uid" not in (await api.made("GET", "/api/v1/persistentvolumes/kept"))["spec"]["claimRef"]
+    assert "volumeName" not in (await api.made("GET", f"{core}/persistentvolumeclaims/lost"))["spec"]
+    assert (await api.made("GET", f"{core}/secrets/key"))["data"] == secret(b"first")["data"]
+
+    api.remove("Secret", "other", "key")  # as if the first revert had not come so far
+    assert [each["name"] for each in (await api.revert("namespaces//other"))["steps"]] == ["key"]
+
+
+async def test_custom_objects_have_revisions_and_come_back_with_their_definition(api, nursery, autojump_clock):
+    await api.made("POST", DEFINITIONS, DEFINITION)
+    establish(api)
+    await api.made(
+        "POST", PETS, {"apiVersion": "example.com/v1", "kind": "Pet", "metadata": {"name": "tom"}, "legs": 4}
+    )
+    for patch in ({"legs": 3}, {"status": {"mood": "sad"}}):
+        await api.made("PATCH", f"{PETS}/tom", patch, content_type=MERGE)
+    assert await api.lines("revisions", "pets.example.com/default/tom", ["message"]) == [("",), ("legs: 4 → 3",)]
+    await api.revert("pet/default/tom")
+
+    await api.made("DELETE", f"{DEFINITIONS}/pets.example.com")
+    api.remove("Pet.example.com", "default", "tom")
+    api.remove("CustomResourceDefinition", "", "pets.example.com")
+
+    async def establish_later():
+        await trio.sleep(0.5)
+        establish(api)
+
+    nursery.start_soon(establish_later)
+    await api.revert("customresourcedefinitions//pets.example.com")
+    assert (await api.made("GET", f"{PETS}/tom"))["legs"] == 4
+
+
+async def test_what_the_cluster_assigned_since_stays(api):
+    claims = "/api/v1/namespaces/default/persistentvolumeclaims"
+    claim = await api.made("POST", claims, {"metadata": {"name": "data"}, "spec": CLAIM})
+    metadata = {**claim["metadata"], "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}}
+    api.write({**claim, "metadata": metadata, "spec": {**claim["spec"], "volumeName": "v"}})
+    await api.made("PATCH", f"{claims}/data", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    await api.revert("persistentvolumeclaims/default/data", to=claim["metadata"]["resourceVersion"])
+    live = await api.made("GET", f"{claims}/data")
+    assert (live["spec"]["volumeName"], "labels" in live["metadata"]) == ("v", False)
