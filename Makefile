@@ -95,14 +95,16 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
 # Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
 .tmp/kubernetes-client: UNPACKED := kubernetes-client
 .tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
 .tmp/sudo: UNPACKED := sudo
-.tmp/kubernetes-client .tmp/rsyslog .tmp/sudo:
+# Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
+.tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
+.tmp/kubernetes-client .tmp/promtool .tmp/rsyslog .tmp/sudo:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@

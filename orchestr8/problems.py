@@ -155,27 +155,3 @@ def shown(problems: Iterable[Problem]) -> list[Problem]:
 
 def problem_lines(problems: Iterable[Problem], now: dt.datetime | None = None) -> list[str]:
     return [each.text(now) for each in shown(problems)]
-
-
-def problem_metrics(problems: Sequence[Problem]) -> str:
-    """Return the problems in Prometheus' text format."""
-    series = Counter((each.reason, each.severity, each.hurts) for each in shown(problems))
-    lines = [
-        "# HELP orchestr8_problems Problems that orchestr8 status lists.",
-        "# TYPE orchestr8_problems gauge",
-        *(
-            f'orchestr8_problems{{severity="{severity}"}} {sum(each.severity == severity for each in problems)}'
-            for severity in (FAILURE, WARNING)
-        ),
-        "# HELP orchestr8_problem Problems by their reason and by what they hurt.",
-        "# TYPE orchestr8_problem gauge",
-        *(
-            f'orchestr8_problem{{reason="{_label(reason)}",severity="{severity}",hurts="{_label(hurts)}"}} {count}'
-            for (reason, severity, hurts), count in series.items()
-        ),
-    ]
-    return "\n".join(lines) + "\n"
-
-
-def _label(text: str) -> str:
-    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

@@ -89,6 +89,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "backup": ("backup", "Make, list, check, fetch and restore backups"),
         "volume": ("volume", "List, back up, restore and move the data of claims"),
         "image": ("image", "Load images from files onto every node; list and remove them"),
+        "monitoring": ("monitoring", "Print alert rules for Prometheus, or a dashboard for Grafana"),
         "network": ("network", "Show the network between nodes, and rotate its keys"),
         "cert": ("cert", "Show certificates, rotate the CA, withdraw a person's access"),
         "secrets": ("secrets", "Rotate the keys that encrypt the state on disk"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -10,6 +9,7 @@ from typing import Any, cast
 
 from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
+from orchestr8.exposition import Histogram
 from orchestr8.worker.runtime.base import Runtime
 
 # The upper bounds of the kubelet's buckets, so that nodes of both sorts can be added up.
@@ -30,19 +30,6 @@ _OPERATIONS = {
     "stop_container": "stop_container",
     "remove_container": "remove_container",
 }
-
-
-class Histogram:
-    """Counts durations. ``counts`` has one number for each bound, and a last one for what was longer than all."""
-
-    def __init__(self, bounds_seconds: tuple[float, ...]) -> None:
-        self.bounds_seconds = bounds_seconds
-        self.counts = [0] * (len(bounds_seconds) + 1)
-        self.sum_seconds = 0.0
-
-    def observe(self, seconds: float) -> None:
-        self.counts[bisect_left(self.bounds_seconds, seconds)] += 1
-        self.sum_seconds += seconds
 
 
 class Timings:

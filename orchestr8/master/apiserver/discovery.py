@@ -47,7 +47,7 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVe
     aggregated = _aggregated_version(request)
     match parts:
         case ["version"]:
-            return _json_response(_version())
+            return _json_response(version_info())
         case ["api"] if aggregated:
             return _aggregated_answer(served, (), aggregated, core=True)
         case ["apis"] if aggregated:
@@ -99,7 +99,7 @@ def _json_response(value: Any) -> Response:
     return Response(body=msgspec.json.encode(value))
 
 
-def _version() -> dict[str, str]:
+def version_info() -> dict[str, str]:
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return {
         "major": str(_API_MAJOR),

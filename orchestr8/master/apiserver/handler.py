@@ -97,6 +97,7 @@ class ApiHandler:
         A stream in the response may raise Orchestr8Error and ClientGone while it runs. An ``inner`` request is sent
         on behalf of another one, and runs in that one's turns.
         """
+        began = trio.current_time()
         target: ResourceTarget | None = None
         run = _at_once if inner else self._executor.run
         try:
@@ -133,7 +134,9 @@ class ApiHandler:
             response = with_headers(response, ((_MASTERS_HEADER, self._deps.masters.fingerprint()),))
         if self._deps.audit is not None and is_recorded(request, target):
             response = await self._with_audit_record(self._deps.audit, request, target, response)
-        self._paths.metrics.count_response(request.method, getattr(response, "status", 101))
+        self._paths.metrics.requests.count(
+            request, target, getattr(response, "status", 101), trio.current_time() - began
+        )
         return self._guarded(request, response)
 
     async def run(self) -> None:
@@ -309,7 +312,7 @@ class ApiHandler:
         return guarded
 
     def _internal_error(self, request: Request, error: Exception) -> Orchestr8Error:
-        self._paths.metrics.internal_errors += 1
+        self._paths.metrics.requests.internal_errors += 1
         get_logger().error("unforeseen error", method=request.method, path=request.path, exc_info=error)
         return Orchestr8Error("an internal error occurred; the master's log has the details")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Any
 
 import msgspec
@@ -21,7 +20,7 @@ from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.volumes import VolumeHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
-from orchestr8.problems import problem_metrics
+from orchestr8.master.metrics.endpoint import MetricsEndpoint
 
 _PATHS = (
     "/.well-known/openid-configuration",
@@ -44,10 +43,10 @@ _PATHS = (
 
 
 class PathHandler:
-    """Answer requests for paths that are not resources. ``metrics`` counts the responses to all requests."""
+    """Answer requests for paths that are not resources. ``metrics`` also counts the responses to all requests."""
 
     def __init__(self, deps: ApiDeps, catalog: KindCatalog, tokens: TokenHandler, watches: WatchHandler) -> None:
-        self.metrics = RequestMetrics()
+        self.metrics = MetricsEndpoint(deps)
         self._deps = deps
         self._catalog = catalog
         self._tokens = tokens
@@ -92,7 +91,7 @@ class PathHandler:
             case ["openid", "v1", "jwks"]:
                 return self._tokens.keys()
             case ["metrics"]:
-                return await self._prometheus_text()
+                return await self.metrics.answer(request, self._watches.count)
             case ["orchestr8", "v1", "status"]:
                 return _json_response(await self._deps.status_fn())
             case []:
@@ -102,45 +101,6 @@ class PathHandler:
             raise NotFound(NO_SUCH_RESOURCE)
         return discovery
 
-    async def _prometheus_text(self) -> Response:
-        problems = list((await self._deps.recent_status_fn()).problems.values())
-        text = self.metrics.text(self._deps.store.revision, self._watches.count) + self._deps.store_metrics_fn()
-        if self._deps.backups is not None:
-            text += self._deps.backups.metrics()
-        return Response(body=(text + problem_metrics(problems)).encode(), content_type=TEXT)
-
 
 def _json_response(value: Any) -> Response:
     return Response(body=msgspec.json.encode(value))
-
-
-class RequestMetrics:
-    """Count responses by method and status. ``internal_errors`` counts unexpected errors, which are bugs."""
-
-    def __init__(self) -> None:
-        self._responses: Counter[tuple[str, int]] = Counter()
-        self.internal_errors = 0
-
-    def count_response(self, method: str, status: int) -> None:
-        label = method if method in ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE") else "other"
-        self._responses[label, status] += 1
-
-    def text(self, revision: int, watches: int) -> str:
-        lines = [
-            "# HELP orchestr8_api_requests_total Requests answered, by method and HTTP status.",
-            "# TYPE orchestr8_api_requests_total counter",
-        ]
-        for (method, status), count in sorted(self._responses.items()):
-            lines.append(f'orchestr8_api_requests_total{{method="{method}",code="{status}"}} {count}')
-        lines += [
-            "# HELP orchestr8_api_unforeseen_errors_total Requests that met a bug.",
-            "# TYPE orchestr8_api_unforeseen_errors_total counter",
-            f"orchestr8_api_unforeseen_errors_total {self.internal_errors}",
-            "# HELP orchestr8_api_watches Watches open now.",
-            "# TYPE orchestr8_api_watches gauge",
-            f"orchestr8_api_watches {watches}",
-            "# HELP orchestr8_store_revision Newest revision that this master has applied.",
-            "# TYPE orchestr8_store_revision gauge",
-            f"orchestr8_store_revision {revision}",
-        ]
-        return "\n".join(lines) + "\n"

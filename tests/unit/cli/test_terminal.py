@@ -77,6 +77,7 @@ LINES = {
     "uncordon": "uncordon w1",
     "node": "node fence w1",
     "image": "image list",
+    "monitoring": "monitoring rules",
     "network": "network show",
     "cert": "cert status",
     "secrets": "secrets rotate-key",

@@ -12,10 +12,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from orchestr8.api import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
+from orchestr8.exposition import Exposition
 from orchestr8.master.controllers.ingress import controller
+from orchestr8.master.metrics.endpoint import write_problems
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.pki import ca, certificates
-from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines, problem_metrics
+from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, as_message, merged, problem_lines
 from tests.unit.master.test_status import holding
 
 NOW = dt.datetime(2026, 11, 24, 12, 0, tzinfo=dt.UTC)
@@ -174,6 +176,7 @@ def test_what_a_node_reports_and_what_doctor_measures_there_is_one_problem_in_th
 
 def test_metrics_count_all_and_name_a_bounded_number_in_a_form_that_prometheus_reads() -> None:
     many = [Problem(reason="Odd", cause="c", hurts=f'pod "\\\n{n}', remedy="r") for n in range(PROBLEMS_SHOWN + 5)]
-    counts, named = text_string_to_metric_families(problem_metrics([no_forwarding("w1"), *many]))
+    write_problems(series := Exposition(""), [no_forwarding("w1"), *many])
+    named, counts = text_string_to_metric_families(series.text().decode())
     assert {each.labels["severity"]: each.value for each in counts.samples} == {"failure": 1, "warning": len(many)}
     assert [each.labels["hurts"] for each in named.samples] == ["node w1", *(e.hurts for e in many[:-5]), "cluster"]

@@ -8,58 +8,19 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import accumulate
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.exposition import Exposition, Labels
 from orchestr8.worker.agent.host.accounting import Interface
 from orchestr8.worker.agent.node.kubelet_api.snapshot import ClaimSnapshot, ContainerSnapshot, NodeSnapshot
 from orchestr8.worker.agent.pods.observed import ObservedPod
 from orchestr8.worker.runtime.base import ContainerPhase
-from orchestr8.worker.timings import Histogram, Timings
-
-_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
-_Labels = Mapping[str, str]
-
-
-class _Exposition:
-    """Collects samples by family. With ``at`` each one carries that time, which metrics-server requires."""
-
-    def __init__(self, at: dt.datetime | None = None) -> None:
-        self._families: dict[str, dict[str, float]] = {}
-        self._types = {"kubelet_evictions": "counter"}
-        self._end = f" {int(at.timestamp() * 1000)}\n" if at is not None else "\n"
-
-    def add(self, labels: _Labels, **values: float) -> None:
-        written = _written(labels)
-        for name, value in values.items():
-            self._families.setdefault(name, {})[written] = value
-
-    def add_histogram(self, labels: _Labels, name: str, histogram: Histogram) -> None:
-        self._types[name] = "histogram"
-        samples = self._families.setdefault(name, {})
-        bounds = (*(f"{bound:.15g}" for bound in histogram.bounds_seconds), "+Inf")
-        for bound, count in zip(bounds, accumulate(histogram.counts), strict=True):
-            samples[f"_bucket{_written({**labels, 'le': bound})}"] = count
-        samples[f"_sum{_written(labels)}"] = histogram.sum_seconds
-        samples[f"_count{_written(labels)}"] = sum(histogram.counts)
-
-    def text(self) -> bytes:
-        lines = []
-        for name, samples in sorted(self._families.items()):
-            type_ = self._types.get(name, "counter" if name.endswith("_total") else "gauge")
-            lines.append(f"# TYPE {name} {type_}\n")
-            lines += [f"{name}{labels} {value}{self._end}" for labels, value in samples.items()]
-        return "".join(lines).encode()
-
-
-def _written(labels: _Labels) -> str:
-    pairs = ",".join(f'{name}="{text.translate(_ESCAPES)}"' for name, text in sorted(labels.items()))
-    return f"{{{pairs}}}" if pairs else ""
+from orchestr8.worker.timings import Timings
 
 
 def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes:
     """Return the second part of /metrics: what the worker has done since it started, and the volumes of ``pods``."""
-    series = _Exposition()
+    series = Exposition("the kubelet")
     series.add_histogram({}, "kubelet_pod_start_duration_seconds", timings.pod_starts)
     for operation, histogram in timings.operations.items():
         labels = {"operation_type": operation}
@@ -70,7 +31,7 @@ def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes
             kubelet_runtime_operations_errors_total=timings.failed_operations[operation],
         )
     for signal, count in timings.evictions.items():
-        series.add({"eviction_signal": signal}, kubelet_evictions=count)
+        series.add_counter({"eviction_signal": signal}, "kubelet_evictions", count)
     # The volume of an image is mounted by the runtime, as in Kubernetes.
     ready = [each.name in seen.paths for pod, seen in pods for each in pod.spec.volumes if each.image is None]
     series.add({"state": "desired_state_of_world"}, volume_manager_total_volumes=len(ready))
@@ -80,7 +41,7 @@ def activity(timings: Timings, pods: Sequence[tuple[Pod, ObservedPod]]) -> bytes
 
 def kubelet(node: NodeSnapshot, claims: Mapping[str, Iterable[ClaimSnapshot]]) -> bytes:
     """Return /metrics: the worker's own process, how much runs, and how full the volumes of claims are."""
-    series = _Exposition()
+    series = Exposition("the kubelet")
     series.add({"node": node.name}, kubelet_node_name=1)
     series.add(
         {},
@@ -108,7 +69,7 @@ def kubelet(node: NodeSnapshot, claims: Mapping[str, Iterable[ClaimSnapshot]]) -
 
 def resource(node: NodeSnapshot) -> bytes:
     """Return /metrics/resource: CPU time and working set of the node, its pods and their containers."""
-    series = _Exposition(node.at)
+    series = Exposition("the kubelet", node.at)
     series.add(
         {},
         node_cpu_usage_seconds_total=node.host.cpu_nanoseconds / 1e9,
@@ -134,7 +95,7 @@ def resource(node: NodeSnapshot) -> bytes:
 
 def cadvisor(node: NodeSnapshot) -> bytes:
     """Return /metrics/cadvisor: the machine, the whole node as ``id="/"``, each container, and each pod's network."""
-    series, host = _Exposition(node.at), node.host
+    series, host = Exposition("cAdvisor", node.at), node.host
     whole = {"container": "", "id": "/", "image": "", "name": "", "namespace": "", "pod": ""}
     series.add({}, machine_cpu_cores=node.cpu_count, machine_memory_bytes=host.memory_bytes, container_scrape_error=0)
     series.add({**whole, "cpu": "total"}, container_cpu_usage_seconds_total=host.cpu_nanoseconds / 1e9)
@@ -152,7 +113,7 @@ def cadvisor(node: NodeSnapshot) -> bytes:
     return series.text()
 
 
-def _add_container(series: _Exposition, labels: _Labels, container: ContainerSnapshot, at: dt.datetime) -> None:
+def _add_container(series: Exposition, labels: Labels, container: ContainerSnapshot, at: dt.datetime) -> None:
     stats, counts = container.stats, container.counts
     series.add({**labels, "cpu": "total"}, container_cpu_usage_seconds_total=stats.cpu_nanoseconds / 1e9)
     series.add(
@@ -185,7 +146,7 @@ def _add_container(series: _Exposition, labels: _Labels, container: ContainerSna
         )
 
 
-def _add_interface(series: _Exposition, labels: _Labels, interface: Interface) -> None:
+def _add_interface(series: Exposition, labels: Labels, interface: Interface) -> None:
     for way, counts in (("receive", interface.received), ("transmit", interface.transmitted)):
         values = {
             f"container_network_{way}_bytes_total": counts.bytes,

@@ -1,0 +1,1 @@
+"""Hold what ships for Prometheus and Grafana; `orchestr8 monitoring` prints it."""

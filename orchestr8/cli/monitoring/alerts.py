@@ -1,0 +1,159 @@
+"""Define the alert rules for Prometheus. Pure.
+
+Every master tells of the same problems, and the series of objects move with the leadership. So the rules drop the label
+``instance`` there: else one fault would be three alerts, or begin anew after an election.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+_CRITICAL, _WARNING = "critical", "warning"
+_POD = "{{ $labels.pod }} -n {{ $labels.namespace }}"
+
+
+def _rule(name: str, expression: str, lasts: str, severity: str, summary: str, remedy: str) -> dict[str, Any]:
+    annotations = {"summary": summary, "remedy": remedy}
+    return {
+        "alert": name,
+        "expr": expression,
+        "for": lasts,
+        "labels": {"severity": severity},
+        "annotations": annotations,
+    }
+
+
+_OF_THE_CLUSTER = [
+    _rule(
+        "Orchestr8MasterDown",
+        'up{job="apiserver"} == 0 or absent(up{job="apiserver"})',
+        "5m",
+        _CRITICAL,
+        "Master {{ $labels.instance }} does not answer Prometheus.",
+        "orchestr8 master list",
+    ),
+    _rule(
+        "Orchestr8NoQuorum",
+        "max(orchestr8_has_quorum) == 0",
+        "1m",
+        _CRITICAL,
+        "The masters have no quorum: nothing can be changed.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8StateDiffers",
+        "max(orchestr8_state_digest_mismatch) > 0",
+        "0m",
+        _CRITICAL,
+        "The masters hold different states.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8Failure",
+        'max by (reason, hurts) (orchestr8_problem{severity="failure", reason!~"NoQuorum|StateDiffers|NodeNotReady"})',
+        "5m",
+        _CRITICAL,
+        "A part of the cluster does not work: {{ $labels.reason }} hurts {{ $labels.hurts }}.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8BackupsFail",
+        "orchestr8_backup_failing > 0 or orchestr8_backup_age_seconds > 26 * 3600",
+        "15m",
+        _WARNING,
+        "The backups of master {{ $labels.instance }} fail or are older than 26 hours.",
+        "orchestr8 backup create",
+    ),
+    _rule(
+        "Orchestr8SlowDisk",
+        "histogram_quantile(0.99, rate(orchestr8_fsync_seconds_bucket[5m])) > 0.1",
+        "10m",
+        _WARNING,
+        "The disk of master {{ $labels.instance }} takes {{ $value | humanizeDuration }} to make a write safe.",
+        "orchestr8 doctor --all",
+    ),
+    _rule(
+        "Orchestr8CertificateEnds",
+        'max by (namespace, hurts) (orchestr8_problem{reason=~"CAEnds|.*CertificateEnds"})',
+        "15m",
+        _WARNING,
+        "A certificate of {{ $labels.hurts }} ends soon.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "KubeAPIErrorsHigh",
+        'sum(rate(apiserver_request_total{code=~"5.."}[5m])) / sum(rate(apiserver_request_total[5m])) > 0.05',
+        "10m",
+        _WARNING,
+        "The API fails {{ $value | humanizePercentage }} of its requests.",
+        "journalctl -u orchestr8-master",
+    ),
+    _rule(
+        "KubeNodeNotReady",
+        'max by (node) (kube_node_status_condition{condition="Ready", status="true"}) == 0',
+        "5m",
+        _CRITICAL,
+        "Node {{ $labels.node }} is not ready.",
+        "orchestr8 describe node {{ $labels.node }}",
+    ),
+    _rule(
+        "KubeNodePressure",
+        'max by (node, condition) (kube_node_status_condition{condition=~".*Pressure", status="true"}) == 1',
+        "10m",
+        _WARNING,
+        "Node {{ $labels.node }} is under {{ $labels.condition }}.",
+        "orchestr8 describe node {{ $labels.node }}",
+    ),
+]
+_OF_APPLICATIONS = [
+    _rule(
+        "KubePodCrashLooping",
+        "max by (namespace, pod, container)"
+        ' (max_over_time(kube_pod_container_status_waiting_reason{reason="CrashLoopBackOff"}[5m])) > 0',
+        "15m",
+        _WARNING,
+        "Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} ends again and again.",
+        f"orchestr8 logs {_POD} -c {{{{ $labels.container }}}} --previous",
+    ),
+    _rule(
+        "KubePodNotReady",
+        'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running|Unknown"}) == 1'
+        ' unless on (namespace, pod) kube_pod_status_ready{condition="true"} == 1',
+        "15m",
+        _WARNING,
+        "Pod {{ $labels.namespace }}/{{ $labels.pod }} does not become ready.",
+        f"orchestr8 why {_POD}",
+    ),
+    _rule(
+        "KubeDeploymentRolloutStuck",
+        "max by (namespace, deployment)"
+        ' (kube_deployment_status_condition{condition="Progressing", status="false"}) == 1',
+        "5m",
+        _WARNING,
+        "The rollout of deployment {{ $labels.namespace }}/{{ $labels.deployment }} is stuck.",
+        "orchestr8 rollout undo deployment/{{ $labels.deployment }} -n {{ $labels.namespace }}",
+    ),
+    _rule(
+        "KubeJobFailed",
+        'max by (namespace, job_name) (kube_job_failed{condition="true"}) == 1',
+        "5m",
+        _WARNING,
+        "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed.",
+        "orchestr8 describe job/{{ $labels.job_name }} -n {{ $labels.namespace }}",
+    ),
+    _rule(
+        "KubePersistentVolumeFillingUp",
+        "min by (namespace, persistentvolumeclaim)"
+        " (kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes) < 0.15",
+        "10m",
+        _WARNING,
+        "Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} free.",
+        "orchestr8 volume list",
+    ),
+]
+RULES = {
+    "groups": [
+        {"name": "orchestr8-cluster", "rules": _OF_THE_CLUSTER},
+        {"name": "orchestr8-applications", "rules": _OF_APPLICATIONS},
+    ]
+}

@@ -1,0 +1,1 @@
+"""Serve a master's /metrics, with the names that Kubernetes' dashboards and alert rules expect (docs/monitoring.md)."""

@@ -1,0 +1,87 @@
+"""promtool accepts the alert rules that ship with the program, and each fires when it should and not before."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+import yaml
+
+from tests.unit.master.metrics.test_endpoint import PROMTOOL
+
+POD = 'namespace="shop",pod="web"'
+CLAIM = '{namespace="shop",persistentvolumeclaim="data"}'
+FSYNC = "orchestr8_fsync_seconds_bucket"
+# alert -> series -> (its values while all is well, and while it is not)
+CASES = {
+    "Orchestr8MasterDown": {'up{job="apiserver",instance="m1"}': ("1x30", "0x30")},
+    "Orchestr8NoQuorum": {
+        'orchestr8_has_quorum{instance="m1"}': ("0x30", "0x30"),
+        'orchestr8_has_quorum{instance="m2"}': ("1x30", "0x30"),
+    },
+    "Orchestr8StateDiffers": {"orchestr8_state_digest_mismatch": ("0x30", "1x30")},
+    "Orchestr8Failure": {
+        f'orchestr8_problem{{severity="failure",reason="MasterAway",hurts="master m3",instance="{name}"}}': ("", "1x30")
+        for name in ("m1", "m2")
+    },
+    "Orchestr8BackupsFail": {"orchestr8_backup_age_seconds": ("80000x30", "100000x30")},
+    "Orchestr8SlowDisk": {
+        f'{FSYNC}{{le="0.05"}}': ("0+60x30", "0+30x30"),
+        f'{FSYNC}{{le="0.5"}}': ("0+60x30", "0+60x30"),
+        f'{FSYNC}{{le="+Inf"}}': ("0+60x30", "0+60x30"),
+    },
+    "Orchestr8CertificateEnds": {'orchestr8_problem{reason="CAEnds",severity="warning",hurts="cluster"}': ("", "1x30")},
+    "KubeAPIErrorsHigh": {
+        'apiserver_request_total{code="200"}': ("0+100x30", "0+100x30"),
+        'apiserver_request_total{code="503"}': ("0+1x30", "0+20x30"),
+    },
+    # The leader changes within the last minutes.
+    "KubeNodeNotReady": {
+        'kube_node_status_condition{node="w1",condition="Ready",status="true",instance="m1"}': ("1x30", "0x27 stale"),
+        'kube_node_status_condition{node="w1",condition="Ready",status="true",instance="m2"}': ("", "_x28 0x2"),
+    },
+    "KubeNodePressure": {
+        'kube_node_status_condition{node="w1",condition="DiskPressure",status="true"}': ("0x30", "1x30")
+    },
+    "KubePodCrashLooping": {
+        f'kube_pod_container_status_waiting_reason{{{POD},reason="CrashLoopBackOff"}}': ("1x5 stale", "1 1 stale " * 11)
+    },
+    "KubePodNotReady": {
+        f'kube_pod_status_phase{{{POD},phase="Running"}}': ("1x30", "1x30"),
+        f'kube_pod_status_ready{{{POD},condition="true"}}': ("1x30", "0x30"),
+    },
+    "KubeDeploymentRolloutStuck": {
+        'kube_deployment_status_condition{deployment="web",condition="Progressing",status="false"}': ("0x30", "1x30")
+    },
+    "KubeJobFailed": {'kube_job_failed{job_name="once",condition="true"}': ("0x30", "1x30")},
+    "KubePersistentVolumeFillingUp": {
+        f"kubelet_volume_stats_available_bytes{CLAIM}": ("50x30", "10x30"),
+        f"kubelet_volume_stats_capacity_bytes{CLAIM}": ("100x30", "100x30"),
+    },
+}
+
+
+def case(alert, series, *, fires):
+    firing = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if fires else []
+    query = f'count by (alertname) (ALERTS{{alertname="{alert}",alertstate="firing"}})'
+    return {
+        "interval": "1m",
+        "input_series": [
+            {"series": name, "values": both[fires].strip()} for name, both in series.items() if both[fires]
+        ],
+        "promql_expr_test": [{"expr": query, "eval_time": "30m", "exp_samples": firing}],
+    }
+
+
+@pytest.mark.program("promtool", "ran its main job", "checks the alert rules, and makes each of them fire")
+def test_each_rule_fires_once_for_its_fault_and_not_without_it(cli, tmp_path):
+    rules = cli.ok("monitoring rules")
+    assert [rule["alert"] for group in yaml.safe_load(rules)["groups"] for rule in group["rules"]] == list(CASES)
+    assert len(CASES) == 15
+    (tmp_path / "rules.yaml").write_text(rules)
+    tests = [case(alert, series, fires=fires) for alert, series in CASES.items() for fires in (False, True)]
+    (tmp_path / "tests.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": tests}))
+    for words in (("check", "rules", "rules.yaml"), ("test", "rules", "tests.yaml")):
+        done = subprocess.run([PROMTOOL, *words], cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
