@@ -28,6 +28,7 @@ SILENT = {"x-kubernetes-list-type": "atomic", "x-kubernetes-map-type": "granular
 OURS = (
     "io.k8s.metrics.",  # an API of its own, which the schemas leave out
     "io.orchestr8.",
+    "io.k8s.api.core.v1.NewestImage",
     "io.k8s.api.core.v1.NodeOverlay",
     "io.k8s.api.core.v1.WireGuardKey",
 )
