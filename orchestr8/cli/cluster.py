@@ -9,6 +9,7 @@ from __future__ import annotations
 import builtins
 import functools
 import json
+import sys
 import time
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -245,7 +246,12 @@ def with_cluster(command: F) -> F:
         with reporting_errors():
             cluster = choose()
             try:
-                return command(cluster, *args, **options)
+                result = command(cluster, *args, **options)
+                if sys.stdout.isatty():
+                    from orchestr8.cli import pages  # loaded here because scripts never need it
+
+                    pages.print_address(cluster.api.server, cluster.namespace, cluster.find)
+                return result
             finally:
                 cluster.close()
 

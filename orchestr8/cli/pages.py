@@ -1,0 +1,123 @@
+"""Find the page of the dashboard that shows what a command has answered.
+
+Each page shows a command too. The dashboard's tests send that command through this table, and must get the page back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+from urllib.parse import quote
+
+import click
+
+from orchestr8.client.resources import Resource
+from orchestr8.dashboard_addresses import NO_NAMESPACE, object_page, page_address
+from orchestr8.errors import Orchestr8Error
+
+
+class _Page(NamedTuple):
+    """Names a verb's page; "" stands for the page of the objects that its words name.
+
+    With ``takes_object``, that object becomes part of the address. ``kind`` is meant by a name that stands alone.
+    """
+
+    name: str = ""
+    takes_object: bool = False
+    kind: str = ""
+
+
+# Verbs whose output is a program's or a file's have no page, nor have those that print a link to log in.
+_PAGES = {
+    **dict.fromkeys(("get", "describe", "top", "scale", "autoscale", "set", "patch", "label", "annotate"), _Page()),
+    **dict.fromkeys(("edit", "wait", "taint", "revert"), _Page()),
+    **dict.fromkeys(("rollout", "rollback", "apply", "compose up", "compose ps"), _Page("workloads", True)),
+    **dict.fromkeys(("drain", "cordon", "uncordon"), _Page(kind="node")),
+    **dict.fromkeys(("master list", "backup create", "backup list", "cert status"), _Page("masters")),
+    **dict.fromkeys(("network", "expose"), _Page("network")),
+    **dict.fromkeys(("volume list", "volume move", "volume restore"), _Page("storage")),
+    "status": _Page("problems"),
+    "why": _Page(kind="pod"),
+    "logs": _Page("logs", True, "pod"),
+    "events": _Page("timeline"),
+    "timeline": _Page("timeline", True),
+    "history": _Page("history", True),
+    "audit": _Page("audit"),
+    "whatif": _Page("whatif"),
+    "source": _Page("sources"),
+    "notify": _Page("notifications"),
+}
+_LISTS = {
+    **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job"), "workloads"),
+    **dict.fromkeys(("ReplicaSet", "ReplicationController"), "workloads"),
+    **dict.fromkeys(("Service", "Endpoints", "EndpointSlice", "Ingress", "NetworkPolicy"), "network"),
+    **dict.fromkeys(("PersistentVolumeClaim", "PersistentVolume", "StorageClass"), "storage"),
+    "Pod": "pod",
+    "Node": "nodes",
+    "Event": "timeline",
+}
+_BY_NAMESPACE = ("workloads", "pod", "network", "storage", "logs", "timeline")
+
+FindResource = Callable[[str], Resource]
+
+
+def print_address(server: str, namespace: str, find: FindResource) -> None:
+    """End the answer of the running command with the address of its page, if it has one."""
+    context = click.get_current_context()
+    if _is_for_people(context) and (address := address_of(context, server, namespace, find)):
+        click.echo(f"\nIn the dashboard: {address}")
+
+
+def address_of(context: click.Context, server: str, namespace: str, find: FindResource) -> str:
+    """Return the address of the page for the command that ``context`` has parsed, or "" if it has none."""
+    verbs = context.command_path.split()[1:]
+    page = _PAGES.get(" ".join(verbs), _PAGES.get(verbs[0]))
+    if page is None:
+        return ""
+    parts = _parts(page, _words(context), namespace, find)
+    if not parts:
+        return ""
+    is_of_namespace = len(parts) == 1 and parts[0] in _BY_NAMESPACE and not context.params.get("all_namespaces")
+    return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace else "")
+
+
+def _is_for_people(context: click.Context) -> bool:
+    """Tell whether the answer is neither JSON, YAML or another format to copy, nor that of a dry run."""
+    chosen = context.params.get("output_format")
+    is_dry = context.params.get("dry_run") not in (None, False, "none")
+    return getattr(chosen, "name", chosen) in (None, "", "wide") and not is_dry
+
+
+def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) -> tuple[str, ...]:
+    resource, name = _named(words, page.kind, find) if page.takes_object or not page.name else (None, "")
+    if resource is not None and name:
+        scope = namespace if resource.namespaced else NO_NAMESPACE
+        return (page.name, scope, resource.kind.lower(), name) if page.name else object_page(resource.kind, scope, name)
+    if page.name:
+        return ("timeline" if page.name == "history" else page.name,)  # only one object has a history
+    return (_LISTS[resource.kind],) if resource is not None and resource.kind in _LISTS else ()
+
+
+def _words(context: click.Context) -> list[str]:
+    """Return the command's arguments without those that change something, as ``app=web`` and ``app-`` do."""
+    values = (
+        context.params.get(each.name or "") for each in context.command.params if isinstance(each, click.Argument)
+    )
+    words = (word for value in values for word in (value if isinstance(value, tuple) else (value,)))
+    return [word for word in words if isinstance(word, str) and "=" not in word and not word.endswith("-")]
+
+
+def _named(words: list[str], usual_kind: str, find: FindResource) -> tuple[Resource | None, str]:
+    """Return the resource that the words begin with, and the name if they name exactly one object."""
+    if words and "/" in words[0]:
+        kind, _, name = words[0].partition("/")
+        names = [name, *(word for word in words[1:] if "/" in word)]
+    elif usual_kind:
+        kind, names = usual_kind, words[:1] if usual_kind == "pod" else words  # behind a pod stands its container
+    else:
+        kind, *names = words or [""]
+    try:
+        resource = find(kind.partition(",")[0]) if kind else None
+    except Orchestr8Error:
+        return None, ""
+    return resource, names[0] if len(names) == 1 and "," not in names[0] else ""

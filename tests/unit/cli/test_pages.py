@@ -1,0 +1,82 @@
+"""On a terminal each answer ends with the address of its page."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from orchestr8.api import kinds
+from orchestr8.cli import pages
+from orchestr8.cli.main import main
+from orchestr8.client.resources import Catalogue, Resource
+from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
+
+CATALOGUE = Catalogue(
+    tuple(
+        Resource(each.group, each.version, each.plural, each.kind, each.namespaced, each.kind.lower(), each.short_names)
+        for each in kinds.KINDS
+    )
+)
+
+
+def parsed(line: str) -> click.Context:
+    """Parse a line as the command line does, without running it. Raises click's errors."""
+    program, *words = shlex.split(line, comments=True)
+    context = main.make_context(program, words)
+    while isinstance(context.command, click.Group) and (words := [*context._protected_args, *context.args]):
+        name, command, words = context.command.resolve_command(context, words)
+        context = command.make_context(name, words, parent=context)
+    return context
+
+
+def page_of(line: str) -> str:
+    """Return what stands behind ``#/`` in the address that the command prints."""
+    context = parsed(line)
+    address = pages.address_of(context, "https://m1", context.params.get("namespace") or "default", CATALOGUE.find)
+    return address.removeprefix("https://m1/ui/#/")
+
+
+@pytest.mark.parametrize(
+    ("line", "page"),
+    [
+        ("get pods", "pod?namespace=default"),
+        ("get pods -A", "pod"),
+        ("get po a b -n shop", "pod?namespace=shop"),
+        ("get deploy,svc", "workloads?namespace=default"),
+        ("get nodes", "nodes"),
+        ("get roles", ""),
+        ("describe deploy web -n shop", "workloads/shop/deployment/web"),
+        ("describe svc/web", "network/default/web"),
+        ("describe clusterrole a:b", "history/-/clusterrole/a%3Ab"),
+        ("status", "problems"),
+        ("why web-1", "pod/default/web-1"),
+        ("logs web-1 main", "logs/default/pod/web-1"),
+        ("logs sts/db", "logs/default/statefulset/db"),
+        ("logs -l app=web", "logs?namespace=default"),
+        ("rollout restart ds/agent", "workloads/default/daemonset/agent"),
+        ("rollback web", "workloads?namespace=default"),
+        ("scale deploy/web --replicas 2", "workloads/default/deployment/web"),
+        ("set image deploy/web web=registry/web:2", "workloads/default/deployment/web"),
+        ("label node w1 disk=ssd old-", "nodes/w1"),
+        ("apply -f web.yaml", "workloads?namespace=default"),
+        ("top nodes", "nodes"),
+        ("top pod web-1", "pod/default/web-1"),
+        ("drain w1 w2", "nodes"),
+        ("volume list", "storage?namespace=default"),
+        ("exec web-1 -- true", ""),
+    ],
+)
+def test_the_page_of_a_command(line, page):
+    assert page_of(f"orchestr8 {line}") == page
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
+def test_only_a_terminal_gets_the_address_and_not_behind_json_or_an_error(hostile, monkeypatch):  # noqa: F811
+    assert re.search(r"\nIn the dashboard: https://\S+/ui/#/logs/default/pod/web\n$", typed("logs web", monkeypatch))
+    assert "/ui/" not in typed("get pod web -o json", monkeypatch) + typed("get pod none", monkeypatch)
+    piped = CliRunner().invoke(main, ["logs", "web"]).output
+    assert "said" in piped and "/ui/" not in piped
