@@ -1,0 +1,46 @@
+"""Tell how long the certificates of Ingresses are valid: GET /orchestr8/v1/ingress-certificates[/NAMESPACE].
+
+Every client of a site is shown these dates, so the right to list Ingresses is enough, and no page has to fetch a Secret
+with its private key.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.config import Secret
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.errors import CorruptState, NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.pki.acme import validity
+
+
+async def answer(deps: ApiDeps, call: Call) -> Response:
+    """Return ``validFrom`` and ``validUntil`` for each namespace/secret, or null if it holds no certificate."""
+    if call.request.method != "GET" or len(call.rest) > 1:
+        raise NotFound(NO_SUCH_RESOURCE)
+    namespace = "".join(call.rest)
+    call.require(Attributes("list", "networking.k8s.io", "ingresses", namespace=namespace))
+    view = deps.store.view()
+    named = {
+        (ingress.metadata.namespace, tls.secret_name)
+        for ingress in view.list(Ingress, namespace or None)
+        for tls in ingress.spec.tls
+        if tls.secret_name
+    }
+    dates = {"/".join(key): _dates(view.get(Secret, *key)) for key in sorted(named)}
+    return Response(body=msgspec.json.encode(dates))
+
+
+def _dates(secret: Secret | None) -> dict[str, Any] | None:
+    try:
+        start, end = validity(secret.data.get("tls.crt", b"") if secret is not None else b"")
+    except CorruptState:
+        return None
+    return {"validFrom": start, "validUntil": end}
