@@ -35,7 +35,7 @@ from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.apiserver.verbs import ingress_certificates, pod_questions, problems
+from orchestr8.master.apiserver.verbs import ingress_certificates, pod_questions, problems, workload_revisions
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
 from orchestr8.master.audit_log import AuditLog, open_log
 from orchestr8.master.audit_search import AuditSearch
@@ -247,6 +247,7 @@ async def serve_master(
             "whatif": WhatIf(settings.network.cluster_cidr).answer,
             "why": pod_questions.why,
             "reach": pod_questions.reach,
+            "revisions": functools.partial(workload_revisions.answer, history),
             "ingress-certificates": ingress_certificates.answer,
             "problems": problems.answer,
         }

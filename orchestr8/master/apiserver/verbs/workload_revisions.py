@@ -1,0 +1,120 @@
+"""List the revisions of a Deployment, StatefulSet or DaemonSet, for `orchestr8 rollback` and the workload's page.
+
+GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current one, then those to go back to, newest healthy first
+GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the templates of now and of N as YAML, and the patch that goes back
+
+Nothing is written here: the caller sends the patch, with the rights that this takes.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from orchestr8.api import codec, yaml_values
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.workloads import revision_list
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.revision_list import Document, Revision
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.apiserver.stale import accepts_stale
+from orchestr8.master.history.recorder import History
+from orchestr8.master.history.rollouts import Rollout, rollouts
+
+_KINDS: dict[str, type[Deployment | StatefulSet | DaemonSet]] = {
+    "deployments": Deployment,
+    "statefulsets": StatefulSet,
+    "daemonsets": DaemonSet,
+}
+
+
+class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
+    """Describes one revision.
+
+    ``author`` and ``since`` are those of the last time that it was asked for. ``healthy_seconds``: how long all its
+    replicas were available; None if the history no longer knows it, and at least so long with ``is_older``.
+    """
+
+    number: int
+    is_current: bool
+    images: list[str]
+    change_cause: str | None
+    author: str
+    since: dt.datetime | str | None
+    healthy_seconds: int | None
+    is_older: bool
+
+
+async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
+    """Answer whoever may read the workload and the objects that are its revisions. Raises Forbidden and NotFound."""
+    if call.request.method != "GET" or len(call.rest) not in (3, 4) or call.rest[1] not in _KINDS:
+        raise NotFound(NO_SUCH_RESOURCE)
+    namespace, plural, name, *asked = call.rest
+    kind = _KINDS[plural].__name__
+    call.require(Attributes("get", "apps", plural, namespace=namespace, name=name))
+    call.require(Attributes("list", "apps", revision_list.revisions_resource(kind), namespace=namespace))
+    if not accepts_stale(call.request):
+        await deps.store.read_barrier()
+    await history.catch_up()
+    view = deps.store.view()
+    workload = view.get(_KINDS[plural], namespace, name)
+    if workload is None:
+        raise NotFound(f'{plural}.apps "{name}" not found in namespace "{namespace}"')
+    document = codec.to_builtins(workload)
+    owned_kind = "ReplicaSet" if kind == "Deployment" else "ControllerRevision"
+    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == owned_kind]
+    revisions = revision_list.revisions_among(document, owned)
+    if asked:
+        return Response(body=msgspec.json.encode(_way_back(document, revisions, asked[0])))
+    past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
+    return Response(body=msgspec.json.encode({"revisions": revision_rows(list(revisions.values()), past)}))
+
+
+def revision_rows(revisions: Sequence[Revision], past: Sequence[Rollout]) -> list[RevisionRow]:
+    """Return the current revision, then the healthy ones, the unknown ones, and those that never were healthy."""
+    templates = [(codec.to_builtins(each.template), each) for each in past]
+    rows = [_row(each, [rollout for template, rollout in templates if template == each.template]) for each in revisions]
+
+    def rank(row: RevisionRow) -> tuple[bool, int, int]:
+        health = 0 if row.healthy_seconds else 1 if row.healthy_seconds is None or row.is_older else 2
+        return not row.is_current, health, -row.number
+
+    return sorted(rows, key=rank)
+
+
+def _row(revision: Revision, times: Sequence[Rollout]) -> RevisionRow:
+    last = times[-1] if times else None
+    return RevisionRow(
+        revision.number,
+        revision.is_current,
+        revision.images,
+        revision.change_cause,
+        author=last.author if last else "",
+        since=(last.since if last else None) or revision.metadata.get("creationTimestamp"),
+        healthy_seconds=math.ceil(sum(each.healthy_seconds for each in times)) if times else None,
+        is_older=any(each.since is None for each in times),
+    )
+
+
+def _way_back(workload: Document, revisions: dict[int, Revision], asked: str) -> dict[str, Any]:
+    name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
+    number = next((each for each in revisions if str(each) == asked), 0)
+    if not number:
+        raise NotFound(f"{name} has no revision {asked}")
+    patch_type, patch = revision_list.rollback_patch(workload, revisions[number])
+    return {
+        "present": yaml_values.dump(workload["spec"]["template"]),
+        "earlier": yaml_values.dump(revisions[number].template),
+        "patchType": patch_type,
+        "patch": patch,
+    }

@@ -1,0 +1,82 @@
+"""The revisions of a workload say who asked for each and how long it was healthy; the newest healthy one is offered."""
+
+from __future__ import annotations
+
+import functools
+
+import trio
+
+from orchestr8.master.apiserver.verbs import workload_revisions
+from orchestr8.master.controllers import Moment, deployment
+from orchestr8.store.command import Key
+from tests.unit.cli.test_rollback import APPS, with_revisions
+from tests.unit.master.apiserver import samples
+from tests.unit.master.apiserver.test_pod_questions import ANN, allow_ann
+from tests.unit.master.history.cluster import MERGE, HistoryApi
+
+ROUTE = "/orchestr8/v1/revisions/default"
+WEB = f"{samples.DEPLOYMENTS}/web"
+WELL = {"replicas": 2, "updatedReplicas": 2, "availableReplicas": 2}
+
+
+def serving():
+    api = HistoryApi()
+    api.serve(revisions=functools.partial(workload_revisions.answer, api.history))
+    return api
+
+
+async def roll_out(api, seconds, *, healthy):
+    """Let the real controller make the ReplicaSet, then report the Deployment as its pods would have it."""
+    moment = Moment(api.deps.clock.now(), trio.current_time())
+    for write in deployment.decide(api.store.view(), Key("Deployment", "default", "web"), moment).writes:
+        api.store.put(write.obj)
+    now = await api.made("GET", WEB)
+    api.write({**now, "status": {"observedGeneration": now["metadata"]["generation"], **(WELL if healthy else {})}})
+    await api.history.catch_up()
+    await trio.sleep(seconds)
+
+
+async def set_image(api, image, user):
+    change = {"spec": {"template": {"spec": {"containers": [{"name": "main", "image": image}]}}}}
+    how = {"impersonate_user": user, "impersonate_group": "system:masters"}
+    await api.made("PATCH", WEB, change, content_type=MERGE, **how)
+
+
+async def test_the_newest_healthy_revision_comes_first_and_its_patch_goes_back(autojump_clock):
+    api = serving()
+    await api.made("POST", samples.DEPLOYMENTS, samples.deployment())
+    await roll_out(api, 60, healthy=True)
+    for number, user, healthy in ((2, "bo", True), (3, "cy", False), (4, "di", False)):
+        await set_image(api, f"web:{number}", user)
+        await roll_out(api, 100 * number, healthy=healthy)
+    rows = (await api.made("GET", f"{ROUTE}/deployments/web"))["revisions"]
+    assert [(each["number"], each["healthySeconds"], each["images"]) for each in rows] == [
+        (4, 0, ["web:4"]),
+        (2, 200, ["web:2"]),
+        (1, 60, ["registry/main:1"]),
+        (3, 0, ["web:3"]),
+    ]
+    assert [each["author"] for each in rows if each["number"] > 1] == ["di", "bo", "cy"]
+
+    way = await api.made("GET", f"{ROUTE}/deployments/web/2")
+    assert way["present"].replace("web:4", "web:2") == way["earlier"] != way["present"]
+    await api.made("PATCH", WEB, way["patch"], content_type=f"application/{way['patchType']}-patch+json")
+    await roll_out(api, 50, healthy=True)
+    now = (await api.made("GET", f"{ROUTE}/deployments/web"))["revisions"][0]
+    assert (now["number"], now["isCurrent"], now["healthySeconds"], now["images"]) == (5, True, 250, ["web:2"])
+
+
+async def test_it_takes_the_rights_to_read_the_workload_and_its_revisions():
+    api = serving()
+    await with_revisions(api, "StatefulSet", "db:1", "db:2")
+    first = await api.made("GET", f"{APPS}/controllerrevisions/web-1")
+    odd = {**first, "metadata": {"name": "odd", "ownerReferences": first["metadata"]["ownerReferences"]}}
+    await api.made("POST", f"{APPS}/controllerrevisions", {**odd, "revision": 0, "data": {"spec": []}})
+    for resource in ("statefulsets", "controllerrevisions"):
+        refused = await api.call("GET", f"{ROUTE}/statefulsets/web", **ANN)
+        assert refused.status == 403 and resource in refused.value["message"]
+        await allow_ann(api, "apps", resource)
+    rows = (await api.made("GET", f"{ROUTE}/statefulsets/web", **ANN))["revisions"]
+    assert [(each["number"], each["healthySeconds"]) for each in rows] == [(2, 0), (1, None)]
+    for wrong in ("statefulsets/none", "statefulsets/web/7", "statefulsets/web/x", "pods/web", "statefulsets"):
+        assert (await api.call("GET", f"{ROUTE}/{wrong}", **ANN)).status == 404
