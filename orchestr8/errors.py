@@ -48,6 +48,12 @@ class OlderMasters(Unavailable):
     code = "OlderMasters"
 
 
+class OlderWorker(Unavailable):
+    """Raised when a worker, or the master that it is connected to, does not know a stream."""
+
+    code = "OlderWorker"
+
+
 class NotLeader(Unavailable):
     """Raised by a master that does not lead. ``leader`` names the leader, if it is known. It never leaves raft/."""
 

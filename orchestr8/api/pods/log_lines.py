@@ -15,10 +15,9 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api import selectors
+from orchestr8.api.pods.log_terms import LEVELS
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DEFAULT_CONTAINER
-
-LEVELS = ("debug", "info", "warn", "error")
 
 _LEVEL_WORDS = {
     "debug": ("trace", "debug", "dbg", "d", "10", "20"),
@@ -124,7 +123,7 @@ def level_of(text: bytes) -> str:
     if field is not None and field[1].lower() in _LEVEL_OF:
         return _LEVEL_OF[field[1].lower()]
     mark = _LEVEL_MARK.search(start)
-    return _LEVEL_OF[mark[mark.lastindex or 0].lower()] if mark is not None else ""
+    return _LEVEL_OF.get(mark[mark.lastindex or 0].lower(), "") if mark is not None else ""
 
 
 class LineReader:

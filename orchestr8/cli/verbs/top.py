@@ -1,9 +1,10 @@
-"""Show what nodes and pods use at the moment, as metrics.k8s.io reports it, for `orchestr8 top`."""
+"""Show what nodes and pods use now, as metrics.k8s.io reports it, or used over hours, for `orchestr8 top`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
+from urllib.parse import quote
 
 import click
 
@@ -11,6 +12,7 @@ from orchestr8.api import quantity
 from orchestr8.api.status import document_has_finished
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.usage_history import fetch_history, sparkline
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, Orchestr8Error
@@ -30,6 +32,8 @@ Examples:
   orchestr8 top nodes
   orchestr8 top pods -A --sort-by memory
   orchestr8 top pods -l app=web --containers
+  orchestr8 top nodes --history             the last 24 hours
+  orchestr8 top pod web-7d9f --since 30m
 """
 )
 @click.argument("what", type=click.Choice(("nodes", "node", "no", "pods", "pod", "po")), metavar="nodes | pods")
@@ -44,6 +48,8 @@ Examples:
     show_default=True,
     help="Sort by this column, the highest value first.",
 )
+@click.option("--history", is_flag=True, help="Show the last 24 hours, the oldest on the left; a dot is unknown.")
+@click.option("--since", metavar="TIME", help="Show the history of the last 30m, 6h ...")
 @click.option("--no-headers", is_flag=True, help="Leave out the line of column names.")
 @with_cluster
 def top(
@@ -54,9 +60,20 @@ def top(
     selector: str | None,
     containers: bool,
     sort_by: str,
+    history: bool,
+    since: str | None,
     no_headers: bool,
 ) -> None:
-    """Show what nodes or pods use at the moment."""
+    """Show what nodes or pods use, now or over the last day."""
+    if history or since:
+        if containers:
+            raise click.UsageError("the history is of whole pods: leave out --containers")
+        of_nodes = what.startswith("no")
+        everywhere = all_namespaces and not (of_nodes or name)
+        path = "nodes" if of_nodes else "pods" if everywhere else f"namespaces/{cluster.namespace}/pods"
+        items = fetch_history(cluster, f"{path}/{quote(name, safe='')}" if name else path, since or "24h", selector)
+        _history(items, sort_by, of_nodes=of_nodes, everywhere=everywhere, header=not no_headers)
+        return
     fields = f"metadata.name={name}" if name else None
     query = {"labelSelector": selector, "fieldSelector": fields}
     if what.startswith("no"):
@@ -105,6 +122,26 @@ def _pods(
             rows.append((total, [*head, format_cpu(total.cpu_millis), format_memory(total.memory_bytes)]))
     columns = [*(["Namespace"] if everywhere else []), "Pod", *(["Container"] if containers else []), "CPU", "Memory"]
     output.TextTable(columns, header=header).show(_sorted(rows, sort_by))
+
+
+def _history(items: list[Mapping[str, Any]], sort_by: str, *, of_nodes: bool, everywhere: bool, header: bool) -> None:
+    if not items:
+        raise NotFound(f"no {'node' if of_nodes else 'pod'} matches")
+    rows = []
+    for item in items:
+        cells, amounts = [item["namespace"], item["name"]] if everywhere else [item["name"]], []
+        for series in ("cpuCores", "memoryBytes", *(["diskBytes"] if of_nodes else [])):
+            values = item.get(series) or ()
+            known = [value for value in values if value is not None]
+            is_cpu = series == "cpuCores"
+            amounts.append(round(1000 * sum(known) / max(len(known), 1)) if is_cpu else max(known, default=0))
+            amount = format_cpu(amounts[-1]) if is_cpu else format_memory(amounts[-1])
+            cells += [sparkline(values), amount] if known else ["unknown", "-"]
+        rows.append((ResourceUsage(*amounts[:2]), cells))
+    names = ["Name"] if of_nodes else ["Namespace", "Pod"] if everywhere else ["Pod"]
+    columns = [*names, "CPU", "Mean", "Memory", "Peak", *(["Disk", "Peak"] if of_nodes else [])]
+    output.TextTable(columns, header=header).show(_sorted(rows, sort_by))
+    output.print_warnings(sorted({item["unknown"] for item in items if "unknown" in item}))
 
 
 def _sorted(rows: list[tuple[ResourceUsage, list[str]]], sort_by: str) -> list[list[str]]:

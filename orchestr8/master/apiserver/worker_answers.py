@@ -10,17 +10,11 @@ from typing import Any, Generic, TypeVar
 import msgspec
 import trio
 
-from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.errors import Forbidden, NotFound, OlderWorker, Unavailable
 from orchestr8.master.apiserver.deps import Sessions, WorkerStream
 
 Message = TypeVar("Message")
 _FIRST_MESSAGE_SECONDS = 5.0
-
-
-class OlderWorker(Unavailable):
-    """Raised when a worker, or the master that it is connected to, does not know a stream."""
-
-    code = "OlderWorker"
 
 
 class Answer(Generic[Message]):

@@ -15,7 +15,8 @@ import trio
 from orchestr8 import limits
 from orchestr8.api import kinds, selectors
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.pods.log_lines import LEVELS, LogSearch
+from orchestr8.api.pods.log_lines import LogSearch
+from orchestr8.api.pods.log_terms import LEVELS, WORKLOAD_KINDS
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import (
@@ -32,16 +33,6 @@ from orchestr8.master.logs.fan_out import FanOut, chosen_pods
 from orchestr8.store.stored import StoredObject
 
 JSON_LINES = "application/jsonl"
-_WORKLOADS = (
-    "CronJob",
-    "DaemonSet",
-    "Deployment",
-    "Job",
-    "ReplicaSet",
-    "ReplicationController",
-    "Service",
-    "StatefulSet",
-)
 _MATCH_CHARS = 1_000
 
 
@@ -121,9 +112,9 @@ def _since(query: Query, now: dt.datetime) -> float | None:
 async def _workload(call: Call, deps: ApiDeps, namespace: str) -> StoredObject:
     text = call.request.query.text("workload")
     given, _, name = text.partition("/")
-    kind = next((kinds.by_name(each) for each in _WORKLOADS if each.lower() == given.lower()), None)
+    kind = next((kinds.by_name(each) for each in WORKLOAD_KINDS if each.lower() == given.lower()), None)
     if kind is None or not name:
-        raise BadRequest(f"workload={text[:80]}: give KIND/NAME with one of {', '.join(_WORKLOADS)}")
+        raise BadRequest(f"workload={text[:80]}: give KIND/NAME with one of {', '.join(WORKLOAD_KINDS)}")
     call.require(Attributes("get", kind.group, kind.plural, namespace=namespace, name=name))
     return await _find(call, deps, kind.name, namespace, name)
 

@@ -1,0 +1,69 @@
+"""`logs` of many pods and `top --history`, against the real routes and agents; and against an older master."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import trio
+from click.testing import CliRunner
+
+from orchestr8.cli.main import main
+from orchestr8.cli.usage_history import sparkline
+from tests.unit.master.apiserver.kubectl import kubectl_for
+from tests.unit.master.logs.two_nodes import site
+
+
+@asynccontextmanager
+async def typed(s, folder):
+    async with kubectl_for(s.api, folder) as kubectl:
+        around = {"KUBECONFIG": str(kubectl.kubeconfig()), "HOME": str(folder)}
+        yield lambda line: trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), env=around))
+
+
+async def test_logs_and_history_as_a_user_types_them(tmp_path):
+    async with site() as s, typed(s, tmp_path) as cli:
+        await s.start("a", "w2", "echo INFO a; echo ERROR a; serve")
+        await s.start("b", "w1", "echo INFO b; serve")
+        await s.delete(await s.start("c", "w1", "trap 'exit 0' TERM; echo last words; serve"))
+        everything = "[a/main] INFO a\n[a/main] ERROR a\n[b/main] INFO b\n"
+        for line, expected in {
+            "logs -l app=web --tail=-1": everything,
+            "logs -l app=web --tail 0": "",
+            "logs a --tail 0": "",
+            "logs -l app=web --grep info": "[a/main] INFO a\n[b/main] INFO b\n",
+            "logs a --level error": "ERROR a\n",
+            "logs a --grep a --limit-bytes 9": "INFO a\nER",
+            "logs c --deleted": "last words\n",
+            "logs -l app=web --deleted": everything + "[c/main] last words\n",
+        }.items():
+            result = await cli(line)
+            assert (result.exit_code, result.stdout) == (0, expected), (line, result.output)
+        assert (await cli("logs -l app=web --timestamps")).stdout.startswith("[a/main] 20")
+        assert (await cli("logs nobody --deleted")).exit_code == 3
+
+        s.older.add("w1")
+        plain, search = await cli("logs -l app=web"), await cli("logs -l app=web --grep info")
+        assert (plain.exit_code, sorted(plain.stdout.splitlines())) == (0, sorted(everything.splitlines()))
+        assert "node w1 runs an older version" in plain.stderr
+        assert (search.exit_code, search.stdout) == (6, "[a/main] INFO a\n") and "older version" in search.stderr
+        assert (await cli("logs -l app=web --grep info --ignore-errors")).exit_code == 0
+
+        with trio.fail_after(30):
+            while "Gi" not in (top := await cli("top nodes --since 2m")).stdout:
+                assert top.exit_code == 0, top.output
+        _, older, known = (line.split() for line in top.stdout.splitlines())
+        assert older == ["w1", *["unknown", "-"] * 3] and "older version" in top.stderr
+        assert (known[0], known[3][-1], known[4], known[6]) == ("w2", "█", "4096Mi", "50Gi")
+        assert (await cli("top pods --since 25h")).exit_code == 2
+
+
+def test_an_older_master_is_named_when_it_cannot_search_or_remember(cli):
+    for line, path in (("logs web --deleted", "logs/namespaces/default"), ("top nodes --history", "usage/nodes")):
+        cli.api.canned[("GET", f"/orchestr8/v1/{path}")] = (404, b"no such path")
+        result = cli(line)
+        assert (result.exit_code, "orchestr8 upgrade" in result.stderr) == (6, True), result.output
+
+
+def test_a_sparkline_tells_nothing_used_from_nothing_known():
+    assert sparkline([None, 0, 1, 2]) == "·▁▅█"

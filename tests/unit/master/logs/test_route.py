@@ -1,0 +1,212 @@
+"""Merged logs from the route down to the containers: real masters' code, RPC and agents, on a virtual clock."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.access.rbac import PolicyRule
+from orchestr8.api.meta import LabelSelector, ObjectMeta
+from orchestr8.api.pods.log_lines import LogSearch
+from orchestr8.api.pods.pod import Pod, PodTemplateSpec
+from orchestr8.api.workloads.replicas import Deployment, DeploymentSpec
+from orchestr8.store.command import Delete, Key, Txn
+from tests.fakes.host import GIB
+from tests.unit.master.logs.two_nodes import LOGS, site, until
+from tests.unit.worker.agent.world import container, pod
+
+WEB = "selector=app%3Dweb"
+
+
+def rule(resource, *verbs, group="", names=()):
+    return PolicyRule(api_groups=(group,), resources=(resource,), verbs=verbs, resource_names=names)
+
+
+async def test_lines_of_all_nodes_come_in_the_order_of_their_time(autojump_clock):
+    async with site() as s:
+        for name, node in (("a", "w1"), ("b", "w2"), ("c", "w1")):
+            await s.start(name, node, f"echo {name}1; sleep 6; echo {name}2; serve")
+        await s.start("other", "w2", "echo not of web; serve", app="db")
+        await trio.sleep(8)
+        read = await s.read(WEB)
+        assert read.texts == ["a1", "b1", "c1", "a2", "b2", "c2"]
+        assert sorted(read.of("source", "pod")) == ["a", "b", "c"]
+        assert (await s.read(f"{WEB}&tailLines=1")).texts == ["a2", "b2", "c2"]
+        assert (await s.read(f"{WEB}&tailLines=0")).texts == []
+        assert (await s.read(f"{WEB}&sinceTime={read.of('line', 'time')[4].replace('+', '%2B')}")).texts == ["b2", "c2"]
+        assert (await s.read(f"{WEB}&sinceSeconds=1")).texts == []
+        assert (await s.read("pod=b")).texts == ["b1", "b2"]
+
+
+async def test_the_worker_searches_and_the_tail_counts_what_it_finds(autojump_clock):
+    script = "echo ERROR Disk one; echo INFO disk two; echo WARN disk three; echo quiet; echo quiet; serve"
+    async with site("w1") as s:
+        await s.start("a", "w1", script)
+        assert (await s.read(f"{WEB}&match=DISK&tailLines=2")).texts == ["INFO disk two", "WARN disk three"]
+        assert (await s.read(f"{WEB}&level=warn")).of("line", "level") == ["error", "warn"]
+        params = {"namespace": "default", "namespace_uid": "uid-default", "match": "two"}
+        async with s.open_stream("w1", "pod.log_lines", params) as stream:
+            on_the_wire = [line[-1] async for message in stream for line in message.get("lines", ())]
+        assert on_the_wire == [b"INFO disk two"]
+
+
+async def test_containers_are_chosen_as_kubectl_chooses_them(autojump_clock):
+    async with site("w1") as s:
+        both = (container("first", "echo one; serve"), container("second", "echo two; serve"))
+        await s.start("a", "w1", "", containers=both)
+        assert (await s.read(WEB)).texts == ["one"]
+        assert (await s.read(f"{WEB}&container=second")).texts == ["two"]
+        assert sorted((await s.read(f"{WEB}&allContainers")).texts) == ["one", "two"]
+        assert (await s.read(f"{WEB}&container=x")).of("note", "message") == ["container x is not valid for pod a"]
+
+
+async def test_new_pods_new_nodes_and_restarted_containers_join_until_the_workload_is_deleted(autojump_clock):
+    async with site() as s:
+        spec = DeploymentSpec(selector=LabelSelector(match_labels={"app": "web"}), template=PodTemplateSpec())
+        s.api.store.put(Deployment(metadata=ObjectMeta(name="web", namespace="default"), spec=spec))
+        old = await s.start("old", "w1", "echo earlier; serve")
+        await trio.sleep(2)
+        read = await s.follow("workload=deployment/web&tailLines=0")
+        await s.delete(old)
+        await until(lambda: not s.open_streams)
+        far = await s.start("far", "w2", "echo first words; serve")
+        near = await s.start("near", "w2", "echo crash; exit 1")
+        await until(lambda: read.texts.count("crash") == 2)
+        assert read.texts == ["first words", "crash", "crash"]
+        assert (await s.read("pod=near&previous")).texts == ["crash"]
+        assert "previous terminated container" in (await s.read("pod=far&previous")).of("note", "message")[0]
+        for each in (far, near):
+            await s.delete(each)
+        await until(lambda: not s.open_streams)
+        assert not read.has_ended
+        s.api.store.commit(Txn("", (), (Delete(Key("Deployment", "default", "web")),)))
+        await until(lambda: read.has_ended)
+
+
+async def test_following_ends_with_the_last_line_of_pods_that_finish(autojump_clock):
+    async with site("w1") as s:
+        await s.start("job", "w1", "sleep 3; echo done", restart_policy="Never")
+        read, staying = await s.follow(WEB), await s.follow(f"{WEB}&stay")
+        await until(lambda: s.worlds["w1"].cluster.phase("uid-job") == "Succeeded")
+        s.copy_status("job")
+        await until(lambda: read.has_ended and staying.texts)
+        assert (read.texts, staying.has_ended) == (["done"], False)
+        staying.scope.cancel()
+        await until(lambda: not s.open_streams)
+
+
+async def test_a_node_that_comes_back_goes_on_where_it_stopped(autojump_clock):
+    async with site("w1") as s:
+        await s.start("a", "w1", "echo 1; sleep 4; echo 2; sleep 1; echo 3; sleep 20; echo 4; serve")
+        read = await s.follow(f"{WEB}&tailLines=1")
+        await s.worlds["w1"].kill_agent()
+        await trio.sleep(10)
+        await s.worlds["w1"].start_agent()
+        await until(lambda: "4" in read.texts)
+        assert read.texts == ["1", "2", "3", "4"]
+        missing, back = read.of("note", "message")
+        assert missing.startswith("logs are missing") and back == "node w1 answers again"
+
+
+@pytest.mark.parametrize(
+    ("trouble", "words"), [("older", "runs an older version"), ("away", "not connected"), ("silent", "does not answer")]
+)
+async def test_a_node_that_cannot_be_read_is_named_and_holds_up_no_other(trouble, words, autojump_clock):
+    async with site() as s:
+        await s.start("a", "w1", "echo a; serve")
+        await s.start("b", "w2", "echo b; serve")
+        getattr(s, trouble).add("w1")
+        read = await s.read(WEB)
+        assert (read.texts, read.of("note", "node")) == (["b"], ["w1"])
+        assert words in read.of("note", "message")[0]
+
+
+@pytest.mark.parametrize("by_force", [False, True])
+async def test_a_deleted_pod_is_read_after_a_restart_but_not_by_a_namespace_made_anew(by_force, autojump_clock):
+    async with site() as s:
+        node = s.worlds["w2"]
+        gone = await s.start("gone", "w2", "echo hello; echo last words; exit 1")
+        await node.cluster.until(lambda: node.cluster.restarts("uid-gone") == 1)
+        await s.delete(gone, by_force=by_force)
+        if by_force:  # its containers are still there when the name is another namespace's
+            s.make_namespace("uid-anew")
+        await until(lambda: node.host.deleted_logs.files)
+        await node.kill_agent()
+        await node.start_agent()
+        await until(lambda: node.masters["m1"].connections)
+        s.make_namespace("uid-anew")
+        assert (await s.read("deleted")).events == [{"type": "live"}]
+        s.make_namespace("uid-default")
+        assert (await s.read(WEB)).texts == []
+        assert (await s.api.call("GET", f"{LOGS}?pod=gone")).status == 404
+        read = await s.read(f"{WEB}&deleted")
+        assert (read.texts, read.of("source", "deleted")) == (["hello", "last words"], [True])
+        assert (await s.read("pod=gone&deleted&previous&tailLines=1")).texts == ["last words"]
+        assert (await s.read("selector=app%3Ddb&deleted")).texts == []
+
+
+async def test_logs_of_deleted_pods_give_way_when_the_disk_is_short_and_hold_up_no_deletion(autojump_clock):
+    async with site("w1") as s:
+        node = s.worlds["w1"]
+        first, second, third = [await s.start(name, "w1", "echo words; serve") for name in "abc"]
+        await s.delete(first)
+        node.host.deleted_logs.is_full = True
+        await s.delete(second)
+        node.host.deleted_logs.is_full = False
+        assert list(node.host.deleted_logs.files) == ["uid-a"]
+        node.host.storage_available_bytes = GIB // 2
+        await until(lambda: not node.host.deleted_logs.files)
+        assert node.cluster.phase("uid-c") == "Running"
+        await s.delete(third)
+        assert not node.host.deleted_logs.files
+
+
+async def test_the_rights_are_those_of_pods_log(autojump_clock):
+    async with site("w1") as s:
+        await s.start("a", "w1", "echo a; serve")
+        reader = s.user("reader", rule("pods/log", "get"), rule("pods", "list"))
+        lister = s.user("lister", rule("pods", "get", "list"))
+        narrow = s.user("narrow", rule("pods/log", "get", names=("a",)), rule("pods", "list"))
+        for who, path, status in (
+            (reader, f"{LOGS}?{WEB}&deleted", 200),
+            (reader, f"{LOGS}?workload=Deployment/web", 403),
+            (reader, "/orchestr8/v1/logs/namespaces/other", 403),
+            (lister, f"{LOGS}?pod=a", 403),
+            (lister, f"{LOGS}?deleted", 403),
+            (narrow, f"{LOGS}?pod=a", 200),
+            (narrow, f"{LOGS}?pod=b&deleted", 403),
+            (narrow, f"{LOGS}?{WEB}", 403),
+            (None, f"{LOGS}?pod=a", 401),
+        ):
+            assert (await s.api.call("GET", path, who=who)).status == status, (who, path)
+
+
+async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_clock):
+    async with site("w1") as s:
+        for query, words in {
+            "level=loud": "give one of debug, info, warn, error",
+            "pod=a&selector=b": "at most one of pod, workload and selector",
+            "selector=a%3D%3D%3D": "selector",
+            "tailLines=-1": "tailLines=-1",
+            "sinceTime=yesterday": "sinceTime 'yesterday'",
+            "sinceTime=2026-01-01T00:00:00": "is not a time such as",
+            "sinceTime=2026-01-01T00:00:00Z&sinceSeconds=1": "at most one of sinceTime",
+            "workload=Secret/a": "give KIND/NAME",
+            "match=" + "x" * 1001: "more than 1000 characters",
+        }.items():
+            answer = await s.api.call("GET", f"{LOGS}?{query}")
+            assert (answer.status, words in answer.value["message"]) == (400, True), answer.body
+        await s.start("a", "w1", "echo a; serve")
+        for extreme in ("sinceSeconds=" + "9" * 18, "sinceTime=0001-01-01T00:00:00Z", "tailLines=" + "9" * 18):
+            assert (await s.read(extreme)).texts == ["a"]
+        assert (await s.read("sinceTime=9999-12-31T23:59:59-23:00")).texts == []
+        for number in range(limits.LOG_PODS):
+            s.api.store.put(Pod(metadata=ObjectMeta(name=f"p{number}", namespace="default"), spec=pod().spec))
+        assert "narrow the selector" in (await s.api.call("GET", LOGS)).value["message"]
+
+
+def test_the_pods_of_a_cron_job_are_those_of_its_jobs():
+    is_wanted = LogSearch(namespace="", namespace_uid="", cron_job="tidy").pod_filter()
+    jobs = ("tidy-29000000", "tidy-up-29000000", "tidy", "")
+    assert [is_wanted("p", {"job-name": job}) for job in jobs] == [True, False, False, False]

@@ -1,0 +1,61 @@
+"""The history of usage from the route down to real agents, on a virtual clock."""
+
+from __future__ import annotations
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.access.rbac import PolicyRule
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.pods.pod import Pod
+from tests.fakes.host import GIB
+from tests.unit.master.logs.two_nodes import site, until
+from tests.unit.worker.agent.world import pod
+
+USAGE = "/orchestr8/v1/usage"
+
+
+async def test_what_was_used_outlives_the_agent_and_the_time_without_it_is_unknown(autojump_clock):
+    async with site("w1") as s:
+        node = s.worlds["w1"]
+        await s.start("a", "w1", "serve")
+        await trio.sleep(15)
+        await node.kill_agent()
+        await trio.sleep(120)
+        node.host.memory_used_bytes = GIB
+        await node.start_agent()
+        await until(lambda: node.masters["m1"].connections)
+        await trio.sleep(5)
+        (item,) = (await s.api.made("GET", f"{USAGE}/nodes/w1?minutes=4"))["items"]
+        assert item["memoryBytes"] == [None, 4 * GIB, None, GIB]
+        assert item["diskBytes"] == [None, 50 * GIB, None, 50 * GIB]
+        assert item["start"] + 3 * item["stepSeconds"] == s.clock.now().timestamp() // 60 * 60
+        (item,) = (await s.api.made("GET", f"{USAGE}/namespaces/default/pods"))["items"]
+        assert (item["name"], len(item["cpuCores"]), "diskBytes" in item) == ("a", 1440, False)
+        assert [value is None for value in item["cpuCores"][-4:]] == [True, False, True, False]
+
+
+async def test_what_cannot_be_asked_is_unknown_with_the_reason(autojump_clock):
+    async with site() as s:
+        s.older.add("w1")
+        s.silent.add("w2")
+        older, silent = (await s.api.made("GET", f"{USAGE}/nodes"))["items"]
+        assert "older version" in older["unknown"] and "does not answer" in silent["unknown"]
+        assert "cpuCores" not in older
+        s.api.store.put(msgspec.structs.replace(pod(), spec=msgspec.structs.replace(pod().spec, node_name=None)))
+        assert (await s.api.made("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod has no node yet"
+
+
+async def test_rights_are_those_of_the_metrics_and_bad_input_is_refused(autojump_clock):
+    async with site("w1") as s:
+        member = s.user("member", PolicyRule(api_groups=("metrics.k8s.io",), resources=("pods",), verbs=("list",)))
+        for path, status in {"namespaces/default/pods": 200, "namespaces/other/pods": 403, "pods": 403}.items():
+            assert (await s.api.call("GET", f"{USAGE}/{path}", who=member)).status == status
+        assert (await s.api.call("GET", f"{USAGE}/nodes/w1", who=member)).status == 403
+        for path, status in {"nodes?step=0": 400, "nodes?minutes=1441": 400, "nodes/w9": 404, "x": 404}.items():
+            assert (await s.api.call("GET", f"{USAGE}/{path}")).status == status
+        for number in range(limits.USAGE_HISTORY_POINTS // 1440 + 1):
+            s.api.store.put(Pod(metadata=ObjectMeta(name=f"p{number}", namespace="default"), spec=pod().spec))
+        assert "give a longer step" in (await s.api.call("GET", f"{USAGE}/pods")).value["message"]
+        assert (await s.api.call("GET", f"{USAGE}/pods?step=60")).status == 200

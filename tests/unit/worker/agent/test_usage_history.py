@@ -1,0 +1,76 @@
+"""The rings with a day of usage."""
+
+from __future__ import annotations
+
+import random
+import tracemalloc
+
+import pytest
+import trio
+
+from orchestr8.clock import Clock
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
+from tests.fakes.host import GIB, FakeHost
+from tests.unit.worker.agent.world import pod
+
+NOW = 30_000_000  # a minute since the epoch
+
+
+def test_a_point_has_the_mean_of_the_cpu_and_the_peak_of_the_memory():
+    ring = Ring.of_columns(2)
+    for minute, cores, gib in ((NOW, 1.0, 1), (NOW, 2.0, 3), (NOW, 3.0, 2), (NOW + 1, 4.0, 1)):
+        ring.add(minute, cores, gib * GIB)
+    assert ring.read(NOW - 1, 4, 1) == [[None, 2.0, 4.0, None], [None, 3 * GIB, GIB, None]]
+    assert ring.read(NOW, 2, 2) == [[3.0, None], [3 * GIB, None]]
+
+
+@pytest.mark.parametrize(("cores", "amount"), [(0.0003, 300_000), (0.25, 123_456_789), (191.0, 3_000 * GIB)])
+def test_small_and_large_amounts_are_nearly_exact(cores, amount):
+    ring = Ring.of_columns(2)
+    ring.add(NOW, cores, amount)
+    assert ring.read(NOW, 1, 1) == [[pytest.approx(cores, rel=1e-3)], [pytest.approx(amount, rel=1e-3)]]
+
+
+def test_a_ring_never_shows_a_value_at_another_minute_than_its_own():
+    chance, ring, minute, model = random.Random(1), Ring.of_columns(2), NOW, {}
+    for number in range(60):
+        minute += chance.choice((1, 1, 2, 700, 1439, 1440, 1441, 5_000, -1, -30, -3_000))
+        model = {at: value for at, value in model.items() if minute - 1440 < at < minute} | {minute: number}
+        ring.add(minute, number, 0)
+        assert ring.read(minute - 1500, 1600, 1)[0] == [model.get(at) for at in range(minute - 1500, minute + 100)]
+
+
+async def test_a_day_of_a_pod_takes_at_most_12_kb_of_memory_and_disk_together():
+    async def cost(pods):
+        host, chance = FakeHost(), random.Random(1)
+        made = [pod(f"p{number}", uid=f"{number:036}") for number in range(pods)]
+        assignments = Assignments(objects={("Pod", "default", each.metadata.name): each for each in made})
+        history = UsageHistory(host, Clock(0.0), lambda: assignments)
+        for minute in range(NOW, NOW + 1500):  # values that do not compress
+            used = [(each.metadata.uid, [("main", chance.getrandbits(33), chance.getrandbits(33))]) for each in made]
+            history.add({"at": minute * 60, "cpu_nanocores": 1, "memory_bytes": 1, "pods": used}, 1)
+        with trio.move_on_after(0):
+            await history.save_periodically()
+        again = UsageHistory(host, Clock(0.0), lambda: assignments)
+        tracemalloc.start()
+        await again.load()
+        memory_bytes, _ = tracemalloc.get_traced_memory()
+        tracemalloc.stop()
+        return memory_bytes + len(host.saved[FILE])
+
+    few = await cost(1)
+    assert 6_000 < (await cost(11) - few) / 10 <= 12_000
+
+
+async def test_the_ring_of_a_pod_goes_with_it_and_a_damaged_file_is_an_empty_history():
+    host, assigned = FakeHost(), [Assignments(objects={("Pod", "default", "web"): pod()})]
+    host.saved[FILE] = b"not what was saved"
+    history = UsageHistory(host, Clock(0.0), lambda: assigned[0])
+    await history.load()
+    report = {"at": 60, "cpu_nanocores": 1, "memory_bytes": 1, "pods": [("uid-web", [("main", 1, 1)])]}
+    history.add(report, 1)
+    assert set(history._rings) == {"", "uid-web"}
+    assigned[0] = Assignments()
+    history.add(report, 1)
+    assert set(history._rings) == {""}
