@@ -86,13 +86,14 @@ def test_kubernetes_web_view(web_view: Path, kubectl: Program) -> None:
                 return answer.read().decode()
         except urllib.error.HTTPError as error:
             with error:
-                raise AssertionError(f"{path}: {error.read().decode()[-3000:]}") from error
+                server.terminate()
+                raise AssertionError(f"{path}: {server.communicate()[1][-3000:]}") from error
         except OSError:
             return ""
 
     options = (f"--port={port}", f"--kubeconfig-path={kubectl.kubeconfig}", "--show-container-logs")
     code = {"PYTHONPATH": str(web_view)}
-    with replace(kubectl, name="python").running("-m", "kube_web", *options, env=code):
+    with replace(kubectl, name="python").running("-m", "kube_web", *options, env=code) as server:
         cluster = re.findall(r'href="(/clusters/[^/"]+)"', until("it serves", lambda: page("/clusters"), holds=bool))[0]
         here = f"{cluster}/namespaces/{kubectl.namespace}"
         assert kubectl.namespace in page(cluster)

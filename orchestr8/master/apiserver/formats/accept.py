@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+META_VERSIONS = ("v1", "v1beta1")
+
 
 class MetaMediaType(NamedTuple):
     """Hold a media type like ``application/json;as=Table;g=meta.k8s.io;v=v1``: its name, ``as`` and ``v``."""

@@ -17,11 +17,10 @@ import trio
 from orchestr8.api import codec
 from orchestr8.api.meta import ListMeta
 from orchestr8.master.apiserver.formats import protobuf, protobuf_encoding
-from orchestr8.master.apiserver.formats.accept import meta_media_types
+from orchestr8.master.apiserver.formats.accept import META_VERSIONS, meta_media_types
 from orchestr8.master.apiserver.messages import JSON, HttpError, Request, Response
 
 _OBJECT, _LIST = "PartialObjectMetadata", "PartialObjectMetadataList"
-_VERSIONS = ("v1", "v1beta1")
 _BATCH_OBJECTS = 100  # encoded before other tasks may run
 
 
@@ -89,7 +88,9 @@ def _form(accept: str, fitting: str) -> MetadataForm | None:
     offered = [
         each
         for each in meta_media_types(accept)
-        if each.kind in (_OBJECT, _LIST) and each.version in _VERSIONS and each.name in (JSON, protobuf.CONTENT_TYPE)
+        if each.kind in (_OBJECT, _LIST)
+        and each.version in META_VERSIONS
+        and each.name in (JSON, protobuf.CONTENT_TYPE)
     ]
     if not offered:
         return None

@@ -19,11 +19,9 @@ from orchestr8.api import codec
 from orchestr8.api.kind import Kind
 from orchestr8.api.meta import ListMeta, Object
 from orchestr8.errors import BadRequest
-from orchestr8.master.apiserver.formats.accept import MetaMediaType, meta_media_types
+from orchestr8.master.apiserver.formats.accept import META_VERSIONS, meta_media_types
 from orchestr8.master.apiserver.messages import JSON, HttpError, Request
 from orchestr8.store.stored import StoredObject
-
-CONTENT_TYPE = "application/json;as=Table;g=meta.k8s.io;v=v1"
 
 _BATCH_ROWS = 500  # made before other tasks may run
 
@@ -36,20 +34,31 @@ class IncludeObject(Enum):
     NONE = "None"
 
 
-def requested_table(request: Request) -> IncludeObject | None:
-    """Return what the client wants beside the cells, or None when it wants no table. Raises BadRequest."""
-    if not _accepts_table(request.headers.get("accept", "")):
+class TableForm(msgspec.Struct, frozen=True):
+    """Say how a client wants a table; ``version`` is that of meta.k8s.io."""
+
+    include: IncludeObject
+    version: str = "v1"
+
+    @property
+    def content_type(self) -> str:
+        return f"application/json;as=Table;g=meta.k8s.io;v={self.version}"
+
+
+def requested_table(request: Request) -> TableForm | None:
+    """Return how the client wants a table, or None when it wants none. Raises BadRequest."""
+    if not (version := _table_version(request.headers.get("accept", ""))):
         return None
     requested = request.query.text("includeObject") or IncludeObject.METADATA.value
     try:
-        return IncludeObject(requested)
+        return TableForm(IncludeObject(requested), version)
     except ValueError:
         raise BadRequest(f"includeObject={requested[:40]}: give None, Metadata or Object") from None
 
 
 def check_no_table_required(request: Request) -> None:
     """Raise HttpError when the client accepts only a table, for responses that cannot be one."""
-    if all(map(_accepts_table, request.headers.get("accept", "").split(","))):
+    if all(map(_table_version, request.headers.get("accept", "").split(","))):
         raise HttpError(406, "NotAcceptable", "this response cannot be a table: accept application/json as well")
 
 
@@ -57,7 +66,7 @@ def table(
     kind: Kind,
     objects: Iterable[Object],
     meta: ListMeta,
-    form: IncludeObject,
+    form: TableForm,
     now: dt.datetime,
     with_columns: bool = True,
 ) -> bytes:
@@ -66,11 +75,11 @@ def table(
     ``with_columns`` is False for the later events of a watch, whose client knows the columns.
     """
     rows = [_row(kind, obj, form, now) for obj in objects]
-    return _encode(meta, _definitions(kind) if with_columns else [], rows)
+    return _encode(form, meta, _definitions(kind) if with_columns else [], rows)
 
 
 async def list_table(
-    kind: Kind, stored: Sequence[StoredObject], meta: ListMeta, form: IncludeObject, now: dt.datetime
+    kind: Kind, stored: Sequence[StoredObject], meta: ListMeta, form: TableForm, now: dt.datetime
 ) -> bytes:
     """Return the table of a list; other tasks run in between."""
     rows: list[dict[str, Any]] = []
@@ -78,23 +87,23 @@ async def list_table(
         if start:
             await trio.lowlevel.checkpoint()
         rows += [_row(kind, each.obj, form, now) for each in stored[start : start + _BATCH_ROWS]]
-    return _encode(meta, _definitions(kind), rows)
+    return _encode(form, meta, _definitions(kind), rows)
 
 
-def bookmark(obj: Object, form: IncludeObject) -> bytes:
+def bookmark(obj: Object, form: TableForm) -> bytes:
     """Return a table that only carries the metadata of a BOOKMARK."""
     row: dict[str, Any] = {
         "cells": [],
-        "object": _metadata_only(obj) if form is not IncludeObject.OBJECT else _raw(obj),
+        "object": _metadata_only(obj, form) if form.include is not IncludeObject.OBJECT else _raw(obj),
     }
-    return _encode(ListMeta(resource_version=obj.metadata.resource_version), [], [row])
+    return _encode(form, ListMeta(resource_version=obj.metadata.resource_version), [], [row])
 
 
-def _encode(meta: ListMeta, definitions: list[dict[str, Any]], rows: list[dict[str, Any]]) -> bytes:
+def _encode(form: TableForm, meta: ListMeta, definitions: list[dict[str, Any]], rows: list[dict[str, Any]]) -> bytes:
     return msgspec.json.encode(
         {
             "kind": "Table",
-            "apiVersion": "meta.k8s.io/v1",
+            "apiVersion": f"meta.k8s.io/{form.version}",
             "metadata": meta,
             "columnDefinitions": definitions,
             "rows": rows,
@@ -115,22 +124,26 @@ def _definitions(kind: Kind) -> list[dict[str, Any]]:
     ]
 
 
-def _row(kind: Kind, obj: Any, form: IncludeObject, now: dt.datetime) -> dict[str, Any]:
+def _row(kind: Kind, obj: Any, form: TableForm, now: dt.datetime) -> dict[str, Any]:
     row: dict[str, Any] = {"cells": kind.row(obj, now)}
-    if form is IncludeObject.METADATA:
-        row["object"] = _metadata_only(obj)
-    elif form is IncludeObject.OBJECT:
+    if form.include is IncludeObject.METADATA:
+        row["object"] = _metadata_only(obj, form)
+    elif form.include is IncludeObject.OBJECT:
         row["object"] = _raw(obj)
     return row
 
 
-def _metadata_only(obj: Object) -> dict[str, Any]:
-    return {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": obj.metadata}
+def _metadata_only(obj: Object, form: TableForm) -> dict[str, Any]:
+    return {"kind": "PartialObjectMetadata", "apiVersion": f"meta.k8s.io/{form.version}", "metadata": obj.metadata}
 
 
 def _raw(obj: Object) -> msgspec.Raw:
     return msgspec.Raw(codec.encode(obj))
 
 
-def _accepts_table(accept: str) -> bool:
-    return "Table" in accept and MetaMediaType(JSON, "Table", "v1") in meta_media_types(accept)
+def _table_version(accept: str) -> str:
+    """Return the first version in which the client accepts a table, or ""."""
+    offered = meta_media_types(accept) if "Table" in accept else ()
+    return next(
+        (version for name, kind, version in offered if (name, kind) == (JSON, "Table") and version in META_VERSIONS), ""
+    )

@@ -92,7 +92,7 @@ def _response(deps: ApiDeps, target: ResourceTarget, request: Request, objects: 
     form = tables.requested_table(request)
     if form is not None:
         body = tables.table(target.kind, objects, ListMeta(), form, deps.clock.now())
-        return Response(body=body, content_type=tables.CONTENT_TYPE)
+        return Response(body=body, content_type=form.content_type)
     if target.name:
         return Response(body=codec.encode(objects[0]))
     head = f'{{"kind":"{target.kind.list_kind}","apiVersion":"{target.kind.api_version}","metadata":{{}},"items":['

@@ -67,7 +67,7 @@ async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Reques
     form = tables.requested_table(request)
     if form is not None:
         table = await tables.list_table(target.kind, page.stored, page.meta, form, deps.clock.now())
-        return Response(body=table, content_type=tables.CONTENT_TYPE)
+        return Response(body=table, content_type=form.content_type)
     items = [each.json for each in page.stored]
     if metadata_form is not None:
         return await metadata_form.list(page.meta, items)

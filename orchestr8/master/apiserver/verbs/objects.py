@@ -103,7 +103,7 @@ class ObjectHandler:
             return Response(body=stored.json)
         meta = ListMeta(resource_version=str(stored.revision))
         table = tables.table(target.kind, [stored.obj], meta, form, self._deps.clock.now())
-        return Response(body=table, content_type=tables.CONTENT_TYPE)
+        return Response(body=table, content_type=form.content_type)
 
     async def create(self, target: ResourceTarget, request: Request) -> Response:
         """Create an object. The ClusterSettings always exist: creating them sets their first values."""

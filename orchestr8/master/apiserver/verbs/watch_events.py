@@ -163,12 +163,11 @@ class MetadataEncoder(EventEncoder):
 class TableEncoder(EventEncoder):
     """Encode each change as a table of one row; only the first has the columns."""
 
-    content_type = tables.CONTENT_TYPE
-
     def __init__(
-        self, selection: ObjectSelection, shared: SharedEncodings, deps: ApiDeps, form: tables.IncludeObject
+        self, selection: ObjectSelection, shared: SharedEncodings, deps: ApiDeps, form: tables.TableForm
     ) -> None:
         super().__init__(selection, shared, deps)
+        self.content_type = form.content_type
         self._form = form
         self._clock = deps.clock
         self._columns_sent = False

@@ -11,7 +11,7 @@ from orchestr8.api.meta import ListMeta, Object, ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.formats import tables
-from orchestr8.master.apiserver.formats.tables import IncludeObject
+from orchestr8.master.apiserver.formats.tables import IncludeObject, TableForm
 from tests.unit.master.apiserver.fakes import get
 from tests.unit.master.apiserver.local_api import Api
 
@@ -23,7 +23,7 @@ KUBECTL = (
 
 
 def table_of(form: IncludeObject = IncludeObject.METADATA, *, with_columns: bool = True) -> dict[str, Any]:
-    made = tables.table(kinds.by_name("Pod"), [POD], ListMeta(resource_version="7"), form, NOW, with_columns)
+    made = tables.table(kinds.by_name("Pod"), [POD], ListMeta(resource_version="7"), TableForm(form), NOW, with_columns)
     document: dict[str, Any] = json.loads(made)
     return document
 
@@ -31,18 +31,19 @@ def table_of(form: IncludeObject = IncludeObject.METADATA, *, with_columns: bool
 @pytest.mark.parametrize(
     ("accept", "query", "form"),
     [
-        (KUBECTL, "", IncludeObject.METADATA),
-        ("application/json; as=Table; v=v1; g=meta.k8s.io", "includeObject=Object", IncludeObject.OBJECT),
-        (KUBECTL, "includeObject=None", IncludeObject.NONE),
+        (KUBECTL, "", TableForm(IncludeObject.METADATA)),
+        ("application/json; as=Table; v=v1; g=meta.k8s.io", "includeObject=Object", TableForm(IncludeObject.OBJECT)),
+        (KUBECTL, "includeObject=None", TableForm(IncludeObject.NONE)),
         ("application/json", "", None),
         ("application/json", "includeObject=Object", None),
-        ("application/json;as=Table;v=v1beta1;g=meta.k8s.io", "", None),
+        ("application/json;as=Table;v=v1beta1;g=meta.k8s.io", "", TableForm(IncludeObject.METADATA, "v1beta1")),
+        ("application/json;as=Table;v=v2;g=meta.k8s.io", "", None),
         ("application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io", "", None),
         ("", "", None),
     ],
 )
-def test_a_table_is_made_for_those_who_ask_for_it(accept: str, query: str, form: IncludeObject | None) -> None:
-    assert tables.requested_table(get("/api/v1/pods", query, accept=accept)) is form
+def test_a_table_is_made_for_those_who_ask_for_it(accept: str, query: str, form: TableForm | None) -> None:
+    assert tables.requested_table(get("/api/v1/pods", query, accept=accept)) == form
 
 
 def test_an_unknown_include_object_is_refused_by_name() -> None:
@@ -77,7 +78,7 @@ def test_later_events_of_a_watch_leave_the_columns_out() -> None:
 @pytest.mark.parametrize("form", list(IncludeObject))
 def test_a_bookmark_carries_its_revision_in_every_form(form: IncludeObject) -> None:
     mark = Object(api_version="v1", kind="Pod", metadata=ObjectMeta(resource_version="9", annotations={"end": "true"}))
-    made = json.loads(tables.bookmark(mark, form))
+    made = json.loads(tables.bookmark(mark, TableForm(form)))
     assert made["metadata"]["resourceVersion"] == "9"
     assert made["rows"][0]["object"]["metadata"]["resourceVersion"] == "9"
     assert made["rows"][0]["object"]["metadata"]["annotations"] == {"end": "true"}
@@ -87,7 +88,7 @@ def test_a_bookmark_carries_its_revision_in_every_form(form: IncludeObject) -> N
 def test_every_kind_fills_every_column(kind: str) -> None:
     kind_info = kinds.by_name(kind)
     obj = kind_info.cls(metadata=ObjectMeta(name="a"))
-    made = json.loads(tables.table(kind_info, [obj], ListMeta(), IncludeObject.NONE, NOW))
+    made = json.loads(tables.table(kind_info, [obj], ListMeta(), TableForm(IncludeObject.NONE), NOW))
     assert len(made["rows"][0]["cells"]) == len(made["columnDefinitions"])
 
 
