@@ -27,7 +27,7 @@ from orchestr8.wakeup import next_tick
 
 _PULSE_SECONDS = 2.0
 _PROBLEMS_SECONDS = 0.25  # how often it looks whether the shared list is a new one
-_SUMMARY = ("quorum", "leader", "upgrade", "pods")
+_SUMMARY = ("quorum", "pods")
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:

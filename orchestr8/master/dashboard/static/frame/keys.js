@@ -1,0 +1,99 @@
+// Answers the keyboard: `/` filters, `g` and a letter goes to a page, `:` opens the palette, `?` lists all this.
+
+import { go, href, objectHref, path } from "../lib/addresses.js";
+import { api } from "../lib/api.js";
+import { dialog, modal } from "../lib/dialog.js";
+import { fill, h } from "../lib/dom.js";
+import { facts, field } from "../lib/widgets.js";
+import { PAGES } from "./pages.js";
+
+const KEYS_OFF = "orchestr8.keysOff"; // speech input types single letters by accident
+const FOUND_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod"];
+const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
+const CHOICES_SHOWN = 12;
+const LISTED = PAGES.filter((page) => page.group);
+
+/** `namespace()` returns the chosen one. */
+export function listenToKeys(namespace) {
+  let before = "";
+  addEventListener("keydown", (event) => {
+    if (document.querySelector("dialog[open]")) return;
+    const [previous, key] = [before, (before = event.key)];
+    const isTyping = event.target.matches("input:not([type=checkbox]), textarea, select");
+    const isCommand = event.ctrlKey || event.metaKey || event.altKey;
+    const page = previous === "g" && LISTED.find((each) => each.key === key);
+    if (isCommand && key === "k") openPalette(namespace());
+    else if (isTyping || isCommand || localStorage.getItem(KEYS_OFF)) return void (before = "");
+    else if (page) go(href(page.name));
+    else if (key === "/") document.querySelector("main input[type=search]")?.focus();
+    else if (key === ":") openPalette(namespace());
+    else if (key === "?") showKeys();
+    else return;
+    event.preventDefault();
+  });
+}
+
+export function showKeys() {
+  const onchange = ({ target }) => localStorage.setItem(KEYS_OFF, target.checked ? "" : "true");
+  const keys = [
+    ["/", "Filter the list"],
+    [": or Ctrl K", "Go to a page or an object"],
+    ["?", "Show this list"],
+    ...LISTED.map(({ key, title }) => [`g ${key}`, title]),
+  ];
+  const isOn = h("input", { type: "checkbox", checked: !localStorage.getItem(KEYS_OFF), onchange });
+  dialog({ title: "Keys", body: [facts(keys.map(([key, what]) => [h("kbd", key), what])), field("Single keys work", isOn)] });
+}
+
+export function openPalette(namespace) {
+  const choices = LISTED.map(({ name, title }) => ({ text: title, note: "page", address: href(name) }));
+  let found = [], chosen = 0;
+  const choose = (choice) => {
+    element.close();
+    go(choice.address);
+  };
+  const draw = () => {
+    const words = input.value.toLowerCase().split(/\s+/);
+    const matches = ({ text, note }) => words.every((word) => `${text} ${note}`.toLowerCase().includes(word));
+    found = choices.filter(matches).slice(0, CHOICES_SHOWN);
+    chosen = Math.max(0, Math.min(chosen, found.length - 1));
+    const option = (choice, index) =>
+      h(
+        "li",
+        { role: "option", id: `choice-${index}`, "aria-selected": index === chosen, onclick: () => choose(choice) },
+        h("span", choice.text),
+        h("span", { class: "muted" }, choice.note),
+      );
+    fill(list, found.map(option));
+    list.hidden = !found.length;
+    input.ariaExpanded = found.length > 0;
+    input.setAttribute("aria-activedescendant", found.length ? `choice-${chosen}` : "");
+  };
+  const onkeydown = (event) => {
+    const step = { ArrowDown: 1, ArrowUp: -1, Enter: 0 }[event.key];
+    if (step === undefined) return;
+    event.preventDefault();
+    chosen += step;
+    if (step) draw();
+    else if (found[chosen]) choose(found[chosen]);
+  };
+  const oninput = () => {
+    chosen = 0;
+    draw();
+  };
+  const input = h("input", { role: "combobox", "aria-label": "Page or object", "aria-controls": "choices", oninput, onkeydown });
+  const list = h("ul", { id: "choices", role: "listbox", "aria-label": "Found" });
+  const element = modal("Go to", [input, list], "palette");
+  element.setAttribute("closedby", "any");
+  draw();
+  (async () => {
+    for (const kind of FOUND_KINDS) {
+      if (!element.open) return;
+      const { items } = await api.get(path(kind, namespace), { headers: NAMES_ONLY }).catch(() => ({ items: [] }));
+      for (const { metadata: { name, namespace = "" } } of items) {
+        choices.push({ text: name, note: `${kind} ${namespace}`, address: objectHref(kind, namespace, name) });
+      }
+      draw();
+    }
+  })();
+}

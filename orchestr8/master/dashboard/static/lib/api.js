@@ -1,0 +1,109 @@
+// Sends requests as the user. A session is a cookie and a key (logins.py); this file adds the key.
+
+import { h } from "./dom.js";
+
+export const KEY = "orchestr8.key";
+const PATCHES = {
+  merge: "application/merge-patch+json",
+  strategic: "application/strategic-merge-patch+json",
+  json: "application/json-patch+json",
+  apply: "application/apply-patch+yaml",
+};
+// Reads that a master can answer from its own memory, so that they work without a quorum.
+const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/why)\//;
+
+/** `status` is 0 when no answer came; `body` is the API's Status. */
+export class ApiError extends Error {
+  constructor(status, message, body = null) {
+    super(message);
+    this.status = status;
+    this.body = body;
+  }
+}
+
+let logInAgain = null;
+
+/** Sets what is awaited after a 401, before the request is sent again. */
+export function whenLoggedOut(logIn) {
+  logInAgain = logIn;
+}
+
+/** Sends one request with just these headers. Throws ApiError unless it succeeds. */
+export async function send(path, options) {
+  let response;
+  try {
+    response = await fetch(path, { cache: "no-store", ...options });
+  } catch (error) {
+    if (error.name === "AbortError") throw error;
+    throw new ApiError(0, "The master does not answer.");
+  }
+  if (response.ok) return response;
+  const body = await response.json().catch(() => null);
+  throw new ApiError(response.status, body?.message ?? `${response.status} ${response.statusText}`, body);
+}
+
+export function sessionHeader(key = localStorage.getItem(KEY)) {
+  return { authorization: `Session ${key}` };
+}
+
+async function request(path, options = {}) {
+  for (;;) {
+    const key = localStorage.getItem(KEY);
+    try {
+      return await send(path, { ...options, headers: { ...options.headers, ...sessionHeader(key) } });
+    } catch (error) {
+      if (error.status !== 401 || !logInAgain) throw error;
+      if (key === localStorage.getItem(KEY) && !(await logInAgain())) throw error;
+    }
+  }
+}
+
+async function value(method, path, body, type = "application/json", options = {}) {
+  const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
+  const headers = text === undefined ? {} : { "content-type": type };
+  const response = await request(path, { method, body: text, headers, ...options });
+  const answer = await response.text();
+  return answer && response.headers.get("content-type")?.includes("json") ? JSON.parse(answer) : answer;
+}
+
+export const api = {
+  fetch: request,
+  post: (path, body, options) => value("POST", path, body, undefined, options),
+  put: (path, body) => value("PUT", path, body),
+  patch: (path, body, type = "merge") => value("PATCH", path, body, PATCHES[type]),
+  delete: (path, body) => value("DELETE", path, body),
+
+  get(path, options) {
+    if (FROM_MEMORY.test(path) && !path.includes("resourceVersion=")) {
+      path += `${path.includes("?") ? "&" : "?"}resourceVersion=0`;
+    }
+    return value("GET", path, undefined, undefined, options);
+  },
+
+  async *lines(path, options) {
+    const reader = (await request(path, options)).body.pipeThrough(new TextDecoderStream()).getReader();
+    let rest = "";
+    try {
+      for (let part; !(part = await reader.read()).done; ) {
+        const lines = part.value.split("\n");
+        lines[0] = rest + lines[0];
+        rest = lines.pop();
+        yield* lines;
+      }
+      if (rest) yield rest;
+    } finally {
+      reader.cancel().catch(() => {}); // a stream that broke has thrown already
+    }
+  },
+
+  socket(path, protocols = []) {
+    const key = `session.orchestr8.${localStorage.getItem(KEY)}`;
+    return new WebSocket(`wss://${location.host}${path}`, [protocols, key].flat());
+  },
+
+  async download(path, filename) {
+    const address = URL.createObjectURL(await (await request(path)).blob());
+    h("a", { href: address, download: filename }).click();
+    setTimeout(() => URL.revokeObjectURL(address), 60_000);
+  },
+};

@@ -1,0 +1,44 @@
+// Shows dialogs.
+
+import { fill, h } from "./dom.js";
+import { failure, newId } from "./widgets.js";
+
+/** Shows `content` above the page, which stays as it is. Returns the element, which removes itself when closed. */
+export function modal(title, content, className = "") {
+  const heading = h("h2", { id: newId() }, title);
+  const element = h("dialog", { class: className, "aria-labelledby": heading.id }, heading, content);
+  element.addEventListener("close", () => element.remove());
+  document.body.append(element);
+  element.showModal();
+  return element;
+}
+
+/** Asks, and resolves to whether `run(form)` was done. If it throws, the dialog shows why and keeps what was typed. */
+export function dialog({ title, body, submit = "OK", danger, wide, run }) {
+  const errors = h("div", { role: "alert" });
+  const accept = run && h("button", { class: danger ? "danger" : "primary" }, submit);
+  const leave = h("button", { type: "button", onclick: () => element.close() }, run ? "Cancel" : "Close");
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    if (!run || accept.ariaDisabled === "true") return;
+    accept.ariaDisabled = "true";
+    fill(errors);
+    try {
+      await run(form);
+      element.close("done");
+    } catch (error) {
+      fill(errors, failure(error));
+    }
+    accept.ariaDisabled = null;
+  };
+  const form = h("form", { class: "stack", onsubmit }, body, errors, h("div", { class: "row end" }, leave, accept));
+  const element = modal(title, form, wide ? "wide" : "");
+  const left = () => element.close();
+  addEventListener("hashchange", left);
+  return new Promise((closed) =>
+    element.addEventListener("close", () => {
+      removeEventListener("hashchange", left);
+      closed(element.returnValue === "done");
+    }),
+  );
+}

@@ -1,0 +1,77 @@
+// Builds elements. Text only ever becomes text nodes, so nothing that a user wrote can become markup.
+
+const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
+const SHOWN_ATTRIBUTES = new Set(["title", "aria-label", "placeholder", "data-label"]);
+const FOCUSABLE = "a[href], button, input, select, textarea, summary, [tabindex]";
+
+/** Returns the text with control characters and marks of direction spelled out: they could hide or turn around words. */
+export function clean(text) {
+  return String(text)
+    .replaceAll("\r\n", "\n")
+    .replace(INVISIBLE, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** Returns an element. Attributes may be left out. `value` is set as it is, because it may be sent back. */
+export function h(tag, ...rest) {
+  return build(document.createElement(tag), rest);
+}
+
+export function svg(tag, ...rest) {
+  return build(document.createElementNS("http://www.w3.org/2000/svg", tag), rest);
+}
+
+/** Replaces the children. Those that stay are not touched, and the focus goes to the successor of what had it. */
+export function fill(parent, ...children) {
+  const focused = document.activeElement;
+  const place = focused !== parent && parent.contains(focused) ? focusable(parent).indexOf(focused) : -1;
+  const wanted = nodes(children);
+  const kept = new Set(wanted);
+  for (const old of [...parent.childNodes]) if (!kept.has(old)) old.remove();
+  let next = parent.firstChild;
+  for (const node of wanted) {
+    if (node === next) next = next.nextSibling;
+    else parent.insertBefore(node, next);
+  }
+  if (place >= 0 && document.activeElement !== focused) {
+    const all = focusable(parent);
+    const name = focusName(focused);
+    const same = focusName(all[place]) === name ? all[place] : all.find((each) => focusName(each) === name);
+    (focused.isConnected ? focused : (same ?? all[place]))?.focus({ preventScroll: true });
+  }
+  return parent;
+}
+
+function focusable(parent) {
+  return [...parent.querySelectorAll(FOCUSABLE)];
+}
+
+function focusName(element) {
+  return element && (element.dataset.key ?? element.getAttribute("aria-label") ?? element.textContent);
+}
+
+function build(element, rest) {
+  const attributes = rest[0]?.constructor === Object ? rest.shift() : {};
+  element.append(...nodes(rest));
+  for (const [name, value] of Object.entries(attributes)) {
+    if (value === undefined || value === null) continue;
+    if (name.startsWith("on")) element.addEventListener(name.slice(2).toLowerCase(), value);
+    else if (name === "style") for (const each of Object.entries(value)) setStyle(element, ...each);
+    else if (name === "value" && "value" in element) element.value = value;
+    else if (typeof value === "boolean" && !name.startsWith("aria-") && name !== "spellcheck") {
+      element.toggleAttribute(name, value);
+    } else element.setAttribute(name, SHOWN_ATTRIBUTES.has(name) ? clean(value) : value);
+  }
+  return element;
+}
+
+function setStyle(element, name, value) {
+  if (name.includes("-")) element.style.setProperty(name, value);
+  else element.style[name] = value;
+}
+
+function nodes(children) {
+  return children
+    .flat(Infinity)
+    .filter((each) => each !== null && each !== undefined && typeof each !== "boolean" && each !== "")
+    .map((each) => (each instanceof Node ? each : document.createTextNode(clean(each))));
+}

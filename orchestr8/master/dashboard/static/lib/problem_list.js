@@ -1,0 +1,66 @@
+// Draws problems: each with its cause, since when, whom it hurts, and the command and the button that mend it.
+
+import { action } from "./action.js";
+import { href, kindOf, objectLink } from "./addresses.js";
+import { api } from "./api.js";
+import { h } from "./dom.js";
+import { age } from "./time.js";
+import { command, status } from "./widgets.js";
+
+const BACKUPS = "/orchestr8/v1/backups";
+
+/** Returns the list. `buttonsOf(problem)` may give further buttons. */
+export function problemList(problems, buttonsOf = () => null) {
+  return h("ul", { class: "problems" }, problems.map((each) => card(each, buttonsOf(each))));
+}
+
+export function backUpButton(afterwards) {
+  return action("Back up now", {
+    need: { verb: "*", group: "*", resource: "*" },
+    done: "The backup is made.",
+    async run() {
+      for await (const line of api.lines(BACKUPS, { method: "POST" })) {
+        const { error } = JSON.parse(line || "{}");
+        if (error) throw new Error(error.message);
+      }
+      await afterwards?.();
+    },
+  });
+}
+
+function card(problem, buttons) {
+  const { severity, reason, cause, since, pods, hosts, remedy } = problem;
+  const tone = severity === "failure" ? "bad" : "warn";
+  return h(
+    "li",
+    { class: `card problem ${tone}` },
+    h(
+      "div",
+      { class: "row" },
+      h("strong", whom(problem)),
+      pods > 1 && h("span", { class: "muted" }, `${pods} pods`),
+      status(tone, reason),
+      since && h("span", { class: "muted since" }, "for ", age(since)),
+    ),
+    h("p", cause),
+    hosts?.length > 0 && h("p", { class: "muted" }, `On ${hosts.join(" and ")}:`),
+    h("div", { class: "row remedy" }, command(remedy), buttons, nextStep(problem)),
+  );
+}
+
+function whom({ subject: { kind, namespace, name }, hurts }) {
+  if (kind === "master") return h("a", { href: href("masters") }, hurts);
+  return name && kindOf(kind) ? objectLink(kind, namespace, name, hurts) : hurts;
+}
+
+/** Returns the way to do here what the remedy does on the command line, if there is one. */
+function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
+  const link = (label, address) => h("a", { class: "button", href: address }, label);
+  const [, verb, object] = remedy.match(/^orchestr8 (\S+) *(?:pod\/)?(\S*)/) ?? [];
+  if (reason.startsWith("Backup")) return backUpButton();
+  if (verb === "logs" && namespace) return link("Logs", href("logs", namespace, kind, name));
+  if (verb === "why" && namespace) return link("Why", href("pod", namespace, object));
+  if (kind === "master" || kind === "cluster") return link("Masters", href("masters"));
+  if (kind === "node") return link("Node", href("nodes", name));
+  return name && kindOf(kind) && link("What changed", href("timeline", namespace, kind, name));
+}

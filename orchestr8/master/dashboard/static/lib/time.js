@@ -1,0 +1,44 @@
+// Tells ages by the master's clock, which the browser's may differ from, and writes sizes for people.
+
+import { h } from "./dom.js";
+
+const UNITS = [[86_400, "d"], [3_600, "h"], [60, "m"]];
+let aheadMs = 0;
+
+export function setServerTime(time) {
+  aheadMs = Date.parse(time) - Date.now();
+}
+
+export function now() {
+  return Date.now() + aheadMs;
+}
+
+export function duration(seconds) {
+  const [size, unit] = UNITS.find(([size]) => seconds >= 2 * size) ?? [1, "s"];
+  return `${Math.max(0, Math.floor(seconds / size))} ${unit}`;
+}
+
+/** Returns an element that says how long ago `time` was, and keeps saying it. */
+export function age(time) {
+  if (!time) return h("span", { class: "muted" }, "unknown");
+  const date = new Date(time);
+  return h("time", { class: "age", datetime: date.toISOString(), title: date.toLocaleString() }, since(date));
+}
+
+export function updateAges() {
+  for (const each of document.querySelectorAll("time.age")) {
+    const text = since(new Date(each.dateTime));
+    if (each.textContent !== text) each.textContent = text;
+  }
+}
+
+export function bytes(count) {
+  if (count === null || count === undefined) return "unknown";
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, count)) / 10));
+  const size = count / 1024 ** power;
+  return `${size.toFixed(power && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+function since(date) {
+  return duration((now() - date) / 1000);
+}

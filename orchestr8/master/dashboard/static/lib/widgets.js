@@ -1,0 +1,109 @@
+// Builds the small parts that all pages share.
+
+import { clean, fill, h } from "./dom.js";
+
+const SAID_MS = { bad: 15_000, other: 6_000 };
+let ids = 0;
+let saidTimer;
+
+export function newId() {
+  return `id-${++ids}`;
+}
+
+/** Returns a state as a shape and a word, never as a colour alone. Tones: ok, busy, warn, bad, idle, unknown. */
+export function status(tone, word) {
+  return h("span", { class: `status ${tone}` }, word);
+}
+
+export function section(title, ...children) {
+  return h("section", { class: "card" }, h("h2", title), children);
+}
+
+/** Returns pairs of label and value as a list. Pairs that are false, and values that are missing, are left out. */
+export function facts(pairs) {
+  const given = pairs.filter((pair) => pair && ![undefined, null, false, ""].includes(pair[1]));
+  return h("dl", { class: "facts" }, given.map(([label, value]) => h("div", h("dt", label), h("dd", value))));
+}
+
+export function notice(tone, ...children) {
+  return h("div", { class: `notice ${tone}` }, children);
+}
+
+export function empty(...text) {
+  return h("p", { class: "empty" }, text);
+}
+
+export function failure(error) {
+  return notice(error.status === 403 || error.status === 404 ? "warn" : "bad", error.message);
+}
+
+export function field(label, input, hint) {
+  input.id ||= newId();
+  const help = hint && h("small", { id: newId(), class: "muted" }, hint);
+  if (help) input.setAttribute("aria-describedby", help.id);
+  return h("div", { class: "field" }, h("label", { for: input.id }, label), input, help);
+}
+
+export function meter(fraction, label, tone = fraction > 0.95 ? "bad" : fraction > 0.85 ? "warn" : "ok") {
+  const width = `${Math.min(100, Math.max(0, 100 * fraction || 0))}%`;
+  const bar = h("span", { class: `bar ${tone}`, "aria-hidden": "true" }, h("span", { style: { width } }));
+  return h("span", { class: "meter" }, bar, label);
+}
+
+/** Returns a command line with a button that copies what is shown. */
+export function command(text) {
+  const copy = () =>
+    navigator.clipboard.writeText(clean(text)).then(
+      () => say("Copied."),
+      () => say("The browser does not allow copying here: select the text.", "warn"),
+    );
+  const button = h("button", { type: "button", class: "quiet", "aria-label": "Copy the command", onclick: copy }, "Copy");
+  return h("div", { class: "command" }, h("code", text), button);
+}
+
+/** Returns the word so that a shell reads it as one. */
+export function quote(word) {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${String(word).replaceAll("'", "'\\''")}'`;
+}
+
+/** Shows a sentence for a while, in the page's one line that screen readers speak. Tone "spoken" is not shown. */
+export function say(text, tone = "ok") {
+  const line = document.getElementById("said");
+  if (tone === "spoken" && line.querySelector(".toast")) return void line.append(h("span", { class: "sr-only" }, text));
+  fill(line, h("span", { class: tone === "spoken" ? "sr-only" : `toast ${tone}` }, text));
+  clearTimeout(saidTimer);
+  saidTimer = setTimeout(() => fill(line), SAID_MS[tone] ?? SAID_MS.other);
+}
+
+/** Returns tabs. Each is drawn when first chosen, and then kept. The choice is in the page's address. */
+export function tabs(all, page) {
+  const panel = h("div", { role: "tabpanel", id: newId(), class: "stack" });
+  const drawn = [];
+  let chosen;
+  const choose = async (index) => {
+    chosen = index;
+    buttons.forEach((button, each) => {
+      button.ariaSelected = each === index;
+      button.tabIndex = each === index ? 0 : -1;
+    });
+    panel.setAttribute("aria-labelledby", buttons[index].id);
+    drawn[index] ??= (async () => all[index].draw())().catch(failure);
+    const content = await drawn[index];
+    if (chosen === index) fill(panel, content);
+  };
+  const buttons = all.map(({ label }, index) => {
+    const onclick = () => {
+      page?.setQuery({ tab: index ? label.toLowerCase() : "" });
+      choose(index);
+    };
+    return h("button", { type: "button", role: "tab", id: newId(), "aria-controls": panel.id, onclick }, label);
+  });
+  const onkeydown = ({ key }) => {
+    const index = { ArrowLeft: chosen - 1, ArrowRight: (chosen + 1) % all.length, Home: 0, End: -1 }[key];
+    if (index === undefined) return;
+    buttons.at(index).focus();
+    buttons.at(index).click();
+  };
+  choose(Math.max(0, all.findIndex(({ label }) => label.toLowerCase() === page?.query.get("tab"))));
+  return h("div", { class: "stack" }, h("div", { role: "tablist", onkeydown }, buttons), panel);
+}

@@ -1,0 +1,102 @@
+// Starts the dashboard: logs in, draws the frame around the pages, and keeps its header true.
+
+import { listenToKeys, openPalette, showKeys } from "./frame/keys.js";
+import { PAGES } from "./frame/pages.js";
+import { showPage } from "./frame/router.js";
+import { beginSession, logOut, refresh, session, useLink } from "./frame/session.js";
+import { here, href, setQuery } from "./lib/addresses.js";
+import { connectionState, isPaused, setPaused, watchConnection } from "./lib/connection.js";
+import { fill, h } from "./lib/dom.js";
+import { followProblems, wantSoon } from "./lib/live.js";
+import { joinStream } from "./lib/stream.js";
+import { updateAges } from "./lib/time.js";
+import { say, status } from "./lib/widgets.js";
+
+const NAMESPACE = "orchestr8.namespace";
+const part = (id) => document.getElementById(id);
+const problemCount = h("span", { class: "badge", hidden: true });
+let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
+let stateBefore = "connecting";
+
+await beginSession();
+await joinStream();
+wantSoon();
+drawFrame();
+watchConnection(drawConnection);
+drawConnection(connectionState());
+followProblems(drawProblemCount);
+listenToKeys(() => namespace);
+addEventListener("hashchange", async () => {
+  if (here().query.has("login")) await useLink();
+  show({ takeFocus: true });
+});
+show({ takeFocus: false });
+
+function show(how) {
+  namespace = here().query.get("namespace") ?? namespace;
+  if (!session.everywhere && !session.namespaces.includes(namespace)) namespace = session.namespaces[0] ?? "default";
+  sessionStorage.setItem(NAMESPACE, namespace);
+  drawNamespaces();
+  part("menu-button").ariaExpanded = false;
+  showPage(namespace, how);
+}
+
+function drawNamespaces() {
+  const names = [...new Set([...(session.everywhere ? [""] : []), ...session.namespaces, namespace])];
+  if (names.join() !== [...part("namespace").options].map(({ value }) => value).join() || !part("namespace").length) {
+    fill(part("namespace"), names.map((name) => h("option", { value: name }, name || "All namespaces")));
+  }
+  part("namespace").value = namespace;
+}
+
+function drawFrame() {
+  const link = ({ name, title }) => h("li", h("a", { href: href(name) }, title, name === "problems" && problemCount));
+  const groups = Object.entries(Object.groupBy(PAGES.filter((page) => page.group), (page) => page.group));
+  fill(part("pages"), groups.map(([group, pages]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]));
+  fill(part("user"), session.user);
+  part("skip").onclick = () => document.querySelector("main").focus();
+  part("menu-button").onclick = ({ target }) => (target.ariaExpanded = target.ariaExpanded !== "true");
+  part("find").onclick = () => openPalette(namespace);
+  part("keys").onclick = showKeys;
+  part("log-out").onclick = logOut;
+  part("pause").onclick = () => {
+    setPaused(!isPaused());
+    part("pause").ariaPressed = isPaused();
+  };
+  part("namespace").onfocus = () => refresh().then(drawNamespaces);
+  part("namespace").onchange = ({ target }) => {
+    namespace = target.value;
+    setQuery({ namespace });
+    show({ takeFocus: false });
+  };
+  part("frame").hidden = false;
+}
+
+function drawConnection({ name, tone, text, master, revision }) {
+  if (part("connection").textContent !== text) fill(part("connection"), status(tone, text));
+  if (master) part("connection").title = `Master ${master}, revision ${revision}`;
+  if (!isPaused() && !document.hidden) updateAges();
+  if (name === stateBefore) return;
+  if (stateBefore !== "connecting" || name !== "live") say(`Connection: ${text}`, "spoken");
+  stateBefore = name;
+  const isLost = name === "reconnecting" || name === "no quorum";
+  const said = name === "reconnecting" ? "does not answer" : "has no quorum; another master may have one";
+  part("elsewhere").hidden = !isLost || !session.masters.length;
+  fill(part("elsewhere"), h("span", `${master ?? "This master"} ${said}.`), session.masters.map(moveButton));
+}
+
+/** Returns a button that opens this page on another master. Cookies stay with their host, so it takes a link. */
+function moveButton({ name, server, code }) {
+  const onclick = () => {
+    const { parts, query } = here();
+    location.assign(`${server}/ui/${href(...parts, { query: { ...Object.fromEntries(query), namespace, login: code } })}`);
+  };
+  return h("button", { type: "button", onclick }, `Continue on ${name}`);
+}
+
+function drawProblemCount({ total }) {
+  const before = problemCount.textContent;
+  if (before && Number(before) !== total) say(`Problems: ${total || "none"}`, "spoken");
+  fill(problemCount, total);
+  problemCount.hidden = !total;
+}

@@ -1,0 +1,76 @@
+// Shows the first page: what is wrong now, or that all is well.
+
+import { duration, fill, h, problemList, status } from "../lib/ui.js";
+
+const CARDS_AT_ONCE = 50;
+
+export default async function (page) {
+  page.command("orchestr8 status");
+  const tiles = h("dl", { class: "tiles" });
+  const list = h("div", { class: "stack" });
+  const oninput = () => draw();
+  const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
+  let report, drawn;
+
+  function draw() {
+    const { summary, problems, total } = report;
+    // What has no namespace may hurt every one.
+    const own = problems.filter(({ subject }) => !page.namespace || [page.namespace, ""].includes(subject.namespace));
+    const words = search.value.toLowerCase().split(/\s+/);
+    const found = own.filter((each) => words.every((word) => textOf(each).includes(word)));
+    const more = found.length - CARDS_AT_ONCE;
+    const notes = [
+      own.length > 0 && !found.length && "Nothing matches the filter.",
+      more > 0 && `${more} more: filter to see them.`,
+      problems.length > own.length && `${problems.length - own.length} more in other namespaces.`,
+      total > problems.length && `${total - problems.length} more are listed by orchestr8 doctor --json.`,
+    ].filter(Boolean);
+    tiles.hidden = !summary;
+    search.hidden = !own.length;
+    fill(tiles, summary && tilesOf(summary, problems));
+    // Drawing the same again would take away the text that somebody is selecting.
+    if (drawn === (drawn = JSON.stringify([found.slice(0, CARDS_AT_ONCE), notes, own.length || summary]))) return;
+    fill(
+      list,
+      own.length ? problemList(found.slice(0, CARDS_AT_ONCE)) : allWell(summary, page.namespace),
+      notes.map((note) => h("p", { class: "muted" }, note)),
+    );
+  }
+
+  page.actions(search);
+  await page.problems((newest) => {
+    report = newest;
+    draw();
+  });
+  return [tiles, list];
+}
+
+function textOf({ hurts, reason, cause }) {
+  return `${hurts} ${reason} ${cause}`.toLowerCase();
+}
+
+function allWell(summary, namespace) {
+  const detail = summary
+    ? `${summary.nodes.ready}/${summary.nodes.all} nodes, ${backupText(summary, "backup ", "no backup yet")}`
+    : "Nothing is wrong with what you may see.";
+  const heading = status("ok", namespace ? `All well in ${namespace}` : "All well");
+  return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail));
+}
+
+function backupText({ backupMinutes }, prefix, none) {
+  if (backupMinutes === null) return none;
+  return prefix + (backupMinutes < 2 ? "just made" : `${duration(backupMinutes * 60)} old`);
+}
+
+function tilesOf(summary, problems) {
+  const tile = (label, tone, text) => h("div", { class: "card" }, h("dt", label), h("dd", status(tone, text)));
+  const share = ({ ready, all }) => [!all ? "idle" : ready === all ? "ok" : "warn", `${ready}/${all}`];
+  const { Running = 0, Pending = 0, Unknown = 0 } = summary.pods;
+  const isLate = problems.some(({ reason }) => reason.startsWith("Backup"));
+  return [
+    summary.quorum ? tile("Masters", ...share(summary.masters)) : tile("Masters", "bad", "no quorum"),
+    tile("Nodes ready", ...share(summary.nodes)),
+    tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
+    tile("Backup", isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok", backupText(summary, "", "none yet")),
+  ];
+}

@@ -1,0 +1,146 @@
+"""Drive Debian's Chromium through the dashboard, and check what every page must keep to."""
+
+from __future__ import annotations
+
+import functools
+import tarfile
+import urllib.request
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from hashlib import sha256
+from io import BytesIO
+from pathlib import Path
+
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
+
+TMP = Path(__file__).parents[3] / ".tmp"
+SCREENSHOTS = TMP / "screenshots"
+HOSTILE = "<img src=x onerror=alert(1)></td><b>\x1b[31m\x07\u202egnp.exe"
+HOSTILE_SHOWN = r"<img src=x onerror=alert(1)></td><b>\u001b[31m\u0007\u202egnp.exe"
+WIDE, NARROW = {"width": 1280, "height": 800}, {"width": 320, "height": 640}
+
+_AXE_FILE = TMP / "axe.min.js"
+_AXE_PACKAGE = "https://registry.npmjs.org/axe-core/-/axe-core-4.14.1.tgz"
+_AXE_SHA256 = "e6b0ce02b84d892e2e33e403485e7f3d6c29e2be6df65daf44d89ba564139745"
+_WAIT_MS = 30_000
+_A_AND_AA = {"type": "tag", "values": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
+# Colours change nothing that the other rules look at.
+_COLOURS = {"type": "rule", "values": ["color-contrast", "link-in-text-block"]}
+_RUN_AXE = """async (runOnly) => {
+  const { violations } = await axe.run(document, { runOnly, resultTypes: ["violations"], iframes: false, preload: false });
+  return violations.flatMap(({ id, nodes }) => nodes.slice(0, 3).map((n) => `${id}: ${n.html} ${n.failureSummary}`));
+}"""
+_REPORT_VIOLATIONS = """addEventListener("securitypolicyviolation", (event) =>
+  console.error(`the content security policy refused: ${event.violatedDirective} ${event.blockedURI}`));"""
+_OF_THE_NETWORK = ("Failed to load resource", "WebSocket connection to")
+
+expect.set_options(timeout=_WAIT_MS)
+
+
+def fetch_axe() -> None:
+    """Put axe-core into .tmp, for `make test`."""
+    with urllib.request.urlopen(_AXE_PACKAGE, timeout=60) as answer:
+        package = answer.read()
+    assert sha256(package).hexdigest() == _AXE_SHA256, f"{_AXE_PACKAGE} is not the file that it was"
+    with tarfile.open(fileobj=BytesIO(package)) as archive:
+        TMP.mkdir(exist_ok=True)
+        _AXE_FILE.write_bytes(archive.extractfile("package/axe.min.js").read())
+
+
+@functools.cache
+def _axe() -> str:
+    if not _AXE_FILE.exists():
+        fetch_axe()
+    return _AXE_FILE.read_text()
+
+
+@contextmanager
+def chromium(network: AbstractContextManager[None] | None = None) -> Iterator[Browser]:
+    """Start the browser. It stays in the network namespace that ``network`` enters, and can resolve no name."""
+    with network or nullcontext():
+        playwright = sync_playwright().start()
+    try:
+        flags = [
+            "--no-sandbox",
+            "--no-proxy-server",
+            "--host-resolver-rules=MAP *.* ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 10.*",
+        ]
+        browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=flags)
+        yield browser
+        browser.close()
+    finally:
+        playwright.stop()
+
+
+def new_profile(browser: Browser, **options: object) -> BrowserContext:
+    """Return a browser's profile that knows nothing yet. Its tabs share cookies, and so one stream."""
+    profile = browser.new_context(ignore_https_errors=True, viewport=WIDE, **options)
+    profile.set_default_timeout(_WAIT_MS)
+    profile.add_init_script(_REPORT_VIOLATIONS)
+    return profile
+
+
+class Tab:
+    """Holds one tab. ``errors``: its uncaught errors, console errors, and what the security policy refused."""
+
+    def __init__(self, profile: BrowserContext, address: str) -> None:
+        self.page: Page = profile.new_page()
+        self.errors: list[str] = []
+        self.page.on("pageerror", lambda error: self.errors.append(error.stack or error.message))
+        self.page.on("console", self._on_console)
+        self.page.goto(address)
+
+    def go(self, page: str) -> None:
+        """Go to a page, such as ``workloads/shop/deployment/web``, and wait until it is drawn."""
+        self.page.evaluate(
+            """(page) => {
+              document.querySelector("main").replaceChildren();
+              if (location.hash === `#/${page}`) dispatchEvent(new Event("hashchange"));
+              else location.hash = `#/${page}`;
+            }""",
+            page,
+        )
+        self.wait_drawn()
+
+    def wait_drawn(self) -> None:
+        self.page.locator("main h1").wait_for()
+
+    def accessibility_faults(self) -> list[str]:
+        """Return what axe-core finds (A and AA; light, dark, forced colours), and whether 320 px are too few."""
+        page, faults = self.page, []
+        if not page.evaluate("'axe' in window"):
+            page.evaluate(_axe())
+        for name, scheme, forced, rules in (
+            ("dark", "dark", "none", _COLOURS),
+            ("forced colours", "light", "active", _COLOURS),
+            ("light", "light", "none", _A_AND_AA),
+        ):
+            page.emulate_media(color_scheme=scheme, forced_colors=forced)
+            faults += [f"{name}: {fault}" for fault in page.evaluate(_RUN_AXE, rules)]
+        with self.narrow():
+            if (width := page.evaluate("document.documentElement.scrollWidth")) > NARROW["width"]:
+                faults.append(f"at 320 px the page is {width} px wide")
+        return faults
+
+    def check_accessibility(self) -> None:
+        faults = self.accessibility_faults()
+        assert not faults, "\n".join(faults)
+
+    @contextmanager
+    def narrow(self) -> Iterator[None]:
+        self.page.set_viewport_size(NARROW)
+        yield
+        self.page.set_viewport_size(WIDE)
+
+    def screenshot(self, name: str) -> None:
+        self.page.screenshot(path=SCREENSHOTS / f"{name}.png", full_page=True, caret="initial")
+        with self.narrow():
+            self.page.screenshot(path=SCREENSHOTS / f"{name}-320.png", full_page=True, caret="initial")
+
+    def _on_console(self, message: ConsoleMessage) -> None:
+        if message.type == "error" and not message.text.startswith(_OF_THE_NETWORK):
+            self.errors.append(message.text)
+
+
+if __name__ == "__main__":
+    fetch_axe()

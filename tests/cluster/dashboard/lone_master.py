@@ -1,0 +1,58 @@
+"""Run one real master on 127.0.0.1, without hosts or workers: enough to look at pages and to measure them."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.cluster.api import Api, until
+from tests.cluster.cluster import ORCHESTR8
+from tests.cluster.dashboard.people import KUBECONFIG_OPTIONS, MEMBER_BINDING, SHOP
+from tests.cluster.space import Space
+from tests.ports import free_port
+
+
+class LoneMaster:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        port = free_port()
+        self.server = f"https://127.0.0.1:{port}"
+        self.environment = {
+            "HOME": str(folder),
+            "KUBECONFIG": str(folder / "admin"),
+            "ORCHESTR8_MASTER_API_PORT": str(port),
+            "ORCHESTR8_MASTER_RPC_PORT": str(free_port()),
+            "ORCHESTR8_MASTER_LISTEN": "127.0.0.1",
+        }
+        self.config = f"--config={folder}/master.toml"
+
+    def cli(self, *arguments: str) -> str:
+        return subprocess.run(
+            [ORCHESTR8, *arguments], env=self.environment, check=True, stdout=subprocess.PIPE, text=True
+        ).stdout
+
+    def api(self, who: str = "admin") -> Api:
+        if not (file := self.folder / who).exists():
+            self.cli("kubeconfig", self.config, *KUBECONFIG_OPTIONS[who], "-o", str(file))
+        return Api(lambda function, *arguments: function(*arguments), file)
+
+
+@contextmanager
+def lone_master() -> Iterator[tuple[LoneMaster, int]]:
+    """Yield the master, which has the namespace shop and its member, and its process id."""
+    with tempfile.TemporaryDirectory() as folder, (Path(folder) / "log").open("w") as log:
+        master = LoneMaster(Path(folder))
+        where = ("--name=m1", "--address=127.0.0.1", f"--data-dir={folder}/data", master.config)
+        master.cli("master", "init", "--no-start", "--no-tokens", *where)
+        with subprocess.Popen([ORCHESTR8, "master", master.config], env=master.environment, stderr=log) as process:
+            try:
+                api = master.api()
+                until("the master is ready", lambda: api.get("/api/v1/namespaces/default"), holds=bool, seconds=90)
+                api.request("POST", "/api/v1/namespaces", {"metadata": {"name": SHOP}}, timeout_seconds=20)
+                Space(api, SHOP).create_through(MEMBER_BINDING)
+                yield master, process.pid
+            finally:
+                process.terminate()

@@ -1,0 +1,22 @@
+"""The three who use the dashboard in tests: "admin", "member" (may edit in one namespace) and "viewer"."""
+
+from __future__ import annotations
+
+from orchestr8.dashboard_addresses import page_address
+from tests.cluster.api import Api
+
+SHOP = "shop"
+KUBECONFIG_OPTIONS = {"admin": (), "member": ("--user", "member"), "viewer": ("--viewer", "viewer")}
+MEMBER_BINDING = {
+    "apiVersion": "rbac.authorization.k8s.io/v1",
+    "kind": "RoleBinding",
+    "metadata": {"name": "member"},
+    "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
+    "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "member"}],
+}
+
+
+def login_link(api: Api, server: str, page: str = "") -> str:
+    """Return a link that logs the user of ``api`` in at ``server``, and opens ``page``, which may have a query."""
+    code = api.request("POST", "/orchestr8/v1/session/link", timeout_seconds=20)["code"]
+    return f"{page_address(server)}{page}{'&' if '?' in page else '?'}login={code}"
