@@ -27,7 +27,8 @@ _A_AND_AA = {"type": "tag", "values": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa
 # Colours change nothing that the other rules look at.
 _COLOURS = {"type": "rule", "values": ["color-contrast", "link-in-text-block"]}
 _RUN_AXE = """async (runOnly) => {
-  const { violations } = await axe.run(document, { runOnly, resultTypes: ["violations"], iframes: false, preload: false });
+  const options = { runOnly, resultTypes: ["violations"], iframes: false, preload: false };
+  const { violations } = await axe.run(document, options);
   return violations.flatMap(({ id, nodes }) => nodes.slice(0, 3).map((n) => `${id}: ${n.html} ${n.failureSummary}`));
 }"""
 _REPORT_VIOLATIONS = """addEventListener("securitypolicyviolation", (event) =>
