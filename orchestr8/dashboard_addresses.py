@@ -6,7 +6,9 @@ from urllib.parse import quote
 
 DASHBOARD_PATH = "/ui"
 NO_NAMESPACE = "-"
-_WORKLOADS = frozenset({"cronjob", "daemonset", "deployment", "job", "replicaset", "statefulset"})
+_WORKLOADS = frozenset(
+    {"cronjob", "daemonset", "deployment", "job", "replicaset", "replicationcontroller", "statefulset"}
+)
 
 
 def page_address(server: str, *parts: str, login_code: str = "") -> str:

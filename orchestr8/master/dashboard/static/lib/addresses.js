@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import KINDS from "./kinds.js";
 
 const NO_NAMESPACE = "-";
-const WORKLOADS = new Set(["cronjob", "daemonset", "deployment", "job", "replicaset", "statefulset"]);
+const WORKLOADS = new Set(["cronjob", "daemonset", "deployment", "job", "replicaset", "replicationcontroller", "statefulset"]);
 
 /** Returns the address of a page. An object as the last argument is its query. */
 export function href(...parts) {
