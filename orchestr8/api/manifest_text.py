@@ -62,10 +62,10 @@ class Manifest:
         return str(self.document["metadata"].get("namespace") or "")
 
 
-def parse(text: bytes, source: str) -> list[Manifest]:
+def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifest]:
     """Return the objects of one file, and those of a ``List`` one by one."""
-    if len(text) > FILE_BYTES:
-        raise ManifestError(source, f"more than {FILE_BYTES // 1024 // 1024} MiB in one file")
+    if len(text) > max_bytes:
+        raise ManifestError(source, f"more than {max_bytes // 1024 // 1024} MiB in one file")
     try:
         decoded = text_files.decode(text)
     except ValueError as error:

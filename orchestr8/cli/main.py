@@ -16,7 +16,7 @@ from orchestr8.terminal_text import guard_terminals
 _INTERRUPTED = 130
 _PIPE_CLOSED = 141  # the reader of our output has gone (`| head`)
 _COMPLETE = "_ORCHESTR8_COMPLETE"  # set by a shell in which somebody has pressed Tab
-_TAKEN = ("exec", "set")  # Python has these names already
+_TAKEN = ("exec", "import", "set")  # Python has these names already
 
 # section of --help -> verb -> (module in verbs/, one line for --help)
 _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
@@ -45,7 +45,8 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "annotate": ("label", "Set and remove annotations"),
         "patch": ("edit", "Change some fields of objects"),
         "replace": ("create", "Replace whole objects by those in files"),
-        "diff": ("diff", "Show what apply would change"),
+        "diff": ("diff", "Show what apply would change, or what a revision has changed"),
+        "revert": ("history", "Bring back an earlier version of an object, or a deleted one"),
         "compose": ("compose", "Run a Compose or Swarm stack file, or convert it"),
         "api-resources": ("api_resources", "List the kinds that the cluster serves"),
         "api-versions": ("api_resources", "List the API versions that the cluster serves"),
@@ -55,6 +56,9 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "Look closer": {
         "events": ("events", "Show recent events"),
+        "history": ("history", "Show who changed or deleted objects"),
+        "timeline": ("history", "Show what happened to a workload, node or namespace"),
+        "audit": ("audit", "Search the audit logs of all masters"),
         "top": ("top", "Show what nodes and pods use at the moment"),
         "attach": ("exec", "Attach to a running container"),
         "port-forward": ("port_forward", "Forward local ports to a pod"),
@@ -87,6 +91,8 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "node": ("node", "Remove a node, make it a master or none, declare it off"),
         "upgrade": ("upgrade", "Upgrade every host of the cluster, or go back"),
         "backup": ("backup", "Make, list, check, fetch and restore backups"),
+        "export": ("export", "Write the whole cluster into one file of manifests"),
+        "import": ("import_file", "Apply an exported cluster, here or in Kubernetes"),
         "volume": ("volume", "List, back up, restore and move the data of claims"),
         "image": ("image", "Load images from files onto every node; list and remove them"),
         "monitoring": ("monitoring", "Print alert rules for Prometheus, or a dashboard for Grafana"),

@@ -23,6 +23,7 @@ _GOOD = {"Running", "Ready", "Active", "Completed", "Succeeded", "True", "Bound"
 _WAITING = {"Pending", "ContainerCreating", "Terminating", "PodInitializing", "SchedulingDisabled", "Unknown"}
 _ESCAPED = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")  # JSON itself escapes what is below U+0020
 _BAD = ("Error", "BackOff", "NotReady", "Failed", "Invalid", "OOMKilled", "Evicted", "Lost")
+_DIFFERENCE_COLOURS = {"+": "green", "-": "red", "@": "cyan"}
 _UNITS = (("day", 86_400), ("hour", 3600), ("minute", 60), ("second", 1))
 
 
@@ -108,6 +109,15 @@ def without_managers(document: Any) -> Any:
     if not isinstance(metadata, dict) or "managedFields" not in metadata:
         return document
     return {**document, "metadata": {name: value for name, value in metadata.items() if name != "managedFields"}}
+
+
+def print_difference(before: str, after: str, before_name: str, after_name: str) -> None:
+    """Print the lines in which two texts differ, as `diff -u` does."""
+    import difflib
+
+    for line in difflib.unified_diff(before.splitlines(), after.splitlines(), before_name, after_name, lineterm=""):
+        colour = _DIFFERENCE_COLOURS.get(line[:1])
+        click.echo(styled(sanitized(line), colour) if colour else sanitized(line))
 
 
 def print_warnings(texts: Iterable[str]) -> None:

@@ -89,7 +89,7 @@ def apply(
     for manifest in manifests.read(sources, recursive=recursive):
         try:
             if (manifest.api_version, manifest.kind) in defined:
-                _wait_until_served(cluster, manifest)
+                wait_until_served(cluster, manifest)
             placed = files.place(cluster, manifest)
             item = placed.item
             if not item.name:
@@ -126,7 +126,7 @@ def _kinds_of(definition: dict[str, Any]) -> set[tuple[str, str]]:
     return {(f"{definition['group']}/{version}", definition["names"]["kind"]) for version in versions}
 
 
-def _wait_until_served(cluster: Cluster, manifest: Manifest) -> None:
+def wait_until_served(cluster: Cluster, manifest: Manifest) -> None:
     """Wait until a kind that the same files define is served, which takes a moment; after some seconds give up."""
     deadline = time.monotonic() + _SERVED_SECONDS
     while cluster.catalogue().by_kind(manifest.api_version, manifest.kind) is None and time.monotonic() < deadline:

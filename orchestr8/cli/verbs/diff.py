@@ -1,4 +1,4 @@
-"""Show what `apply` would change, for `orchestr8 diff`. The server merges, and the host's own diff compares."""
+"""Show what `apply` would change or a revision has changed, for `orchestr8 diff`. The host's own diff compares."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from typing import Any
 
 import click
 
-from orchestr8.api import yaml_values
+from orchestr8.api import differences, yaml_values
 from orchestr8.api.apply.last_applied import LAST_APPLIED
-from orchestr8.cli import files, output
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli import files, history, output
+from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.files import PlacedManifest
 from orchestr8.cli.verbs.apply import apply_manifest
+from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.errors import NotFound, Orchestr8Error
 
@@ -30,9 +31,12 @@ _DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff itself
 Examples:
   orchestr8 diff -f web.yaml                     ends with 0: nothing, 1: something would change
   KUBECTL_EXTERNAL_DIFF="colordiff -u -N" orchestr8 diff -f manifests/ -R
+  orchestr8 diff deploy/web                      its last change; --revision N: an earlier one
 """
 )
-@files.with_file_options(required=True)
+@click.argument("what", nargs=-1, metavar="[KIND/NAME]", shell_complete=complete_names())
+@click.option("--revision", type=click.IntRange(1), metavar="N", help="Revision of `history`; default: the newest.")
+@files.with_file_options()
 @click.option(
     "--server-side", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
 )
@@ -40,25 +44,43 @@ Examples:
     "--force-conflicts", is_flag=True, expose_value=False, hidden=True, help="Accepted for kubectl's sake; always on."
 )
 @with_cluster
-def diff(cluster: Cluster, sources: tuple[str, ...], recursive: bool) -> None:
-    """Show what `apply` would change."""
+def diff(
+    cluster: Cluster, what: tuple[str, ...], revision: int | None, sources: tuple[str, ...], recursive: bool
+) -> None:
+    """Show what `apply` would change, or what a revision of an object has changed."""
+    if bool(what) == bool(sources) or (sources and revision):
+        raise click.UsageError("give either files (-f FILE), or an object (KIND/NAME) and perhaps its --revision")
     with tempfile.TemporaryDirectory(prefix="orchestr8-diff-") as folder:
-        live, merged = Path(folder, "LIVE"), Path(folder, "MERGED")
-        for subfolder in (live, merged):
+        old, new = (Path(folder, name) for name in (("LIVE", "MERGED") if sources else ("BEFORE", "AFTER")))
+        for subfolder in (old, new):
             subfolder.mkdir()
         try:
-            for manifest in manifests.read(sources, recursive=recursive):
-                _write(cluster, files.place(cluster, manifest), live, merged)
+            if what:
+                _write_revision(cluster, history.one_object(cluster, what), revision, old, new)
+            for manifest in manifests.read(sources, recursive=recursive) if sources else ():
+                _write(cluster, files.place(cluster, manifest), old, new)
         except Orchestr8Error as error:  # 1 would mean a difference
             reported = failure(error)
             raise Failure(reported.message, reported.hint, max(reported.exit_code, _NOT_COMPARED)) from error
         command = shlex.split(os.environ.get("KUBECTL_EXTERNAL_DIFF") or "diff -u -N")
         try:
-            ended = subprocess.run([*command, live.name, merged.name], cwd=folder, stdout=subprocess.PIPE, check=False)
+            ended = subprocess.run([*command, old.name, new.name], cwd=folder, stdout=subprocess.PIPE, check=False)
         except OSError as error:
             raise Failure(f"{command[0]}: {error.strerror}", "install diffutils", _NOT_COMPARED) from error
     click.echo(ended.stdout, nl=False)
     raise SystemExit(ended.returncode)
+
+
+def _write_revision(cluster: Cluster, item: ResourceRef, revision: int | None, old: Path, new: Path) -> None:
+    """Write the object as it was before and after the revision, which is the newest one unless it is given."""
+    if revision is None:
+        page = history.ask(cluster, "history/revisions", item, limit=1)
+        if not page["entries"]:
+            raise NotFound(f"nobody has changed {item.text} in the last {page['keptDays']} days")
+        revision = page["entries"][0]["revision"]
+    texts = history.ask(cluster, "history/diff", item, revision=revision)
+    for folder, text in ((old, texts["before"]), (new, texts["after"])):
+        (folder / f"{item.resource.kind}.{revision}".replace("/", "_")).write_text(text, encoding="utf-8")
 
 
 def _write(cluster: Cluster, placed: PlacedManifest, live: Path, merged: Path) -> None:
@@ -72,9 +94,7 @@ def _write(cluster: Cluster, placed: PlacedManifest, live: Path, merged: Path) -
     group, _, version = placed.manifest.api_version.rpartition("/")
     parts = (group, version, placed.manifest.kind, placed.namespace, placed.item.name)
     name = ".".join(filter(None, parts)).replace("/", "_")
-    documents = [_comparable(document) if document else None for document in (before, applied.value)]
-    if placed.manifest.kind == "Secret":
-        _mask_values(*documents)
+    documents = differences.masked(before and _comparable(before), _comparable(applied.value))
     for folder, document in zip((live, merged), documents, strict=True):
         if document is not None:
             (folder / name).write_text(yaml_values.dump(document), encoding="utf-8")
@@ -87,14 +107,3 @@ def _comparable(document: Document) -> Document:
     annotations.pop(LAST_APPLIED, None)
     metadata = {key: value for key, value in visible["metadata"].items() if key != "annotations"}
     return {**visible, "metadata": {**metadata, **({"annotations": annotations} if annotations else {})}}
-
-
-def _mask_values(before: Document | None, after: Document | None) -> None:
-    """Replace a Secret's values by marks that show only whether they change."""
-    values = [(document or {}).get("data") or {} for document in (before, after)]
-    for document, marks in ((before, ("***", "*** (before)")), (after, ("***", "*** (after)"))):
-        if document is not None and document.get("data"):
-            document["data"] = {
-                key: marks[0 if len({each.get(key, value) for each in values}) == 1 else 1]
-                for key, value in document["data"].items()
-            }

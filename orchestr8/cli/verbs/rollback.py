@@ -118,12 +118,11 @@ def _has_terminal() -> bool:
 
 def _show_difference(cluster: Cluster, item: ResourceRef, number: int) -> None:
     """Print how the revision's template differs from the present one."""
-    import difflib
-
     from orchestr8.api import yaml_values
 
     workload = cluster.get(item)
     revision = revision_by_number(item.text, revisions_of(cluster, workload), number)
-    now, then = (yaml_values.dump(each).splitlines() for each in (workload["spec"]["template"], revision.template))
-    lines = difflib.unified_diff(now, then, "now", f"revision {number}", lineterm="")
-    click.echo("\n".join(lines) or "Its template is the present one.")
+    now, then = (yaml_values.dump(each) for each in (workload["spec"]["template"], revision.template))
+    output.print_difference(now, then, "now", f"revision {number}")
+    if now == then:
+        click.echo("Its template is the present one.")

@@ -7,6 +7,7 @@ import functools
 from urllib.parse import urlencode
 
 import msgspec
+import trio
 
 from orchestr8.api import codec
 from orchestr8.master.apiserver.handler import ApiHandler
@@ -87,3 +88,15 @@ class HistoryApi(Api):
         for stored in [each for kind in view.kinds() for each in view.stored_list(kind, name)]:
             self.remove(*stored.key)
         self.remove("Namespace", "", name)
+
+
+async def establish_definitions(api):
+    """Do the work of the controller of definitions, until cancelled."""
+    async with api.store.watch(0) as batches:
+        async for batch in batches:
+            for change in batch:
+                if change.key.kind == "CustomResourceDefinition" and change.before is None:
+                    await trio.sleep(0.05)  # as the controller, it is not done when the request is answered
+                    made = msgspec.json.decode(change.after.json)
+                    established = {"type": "Established", "status": "True"}
+                    api.write({**made, "status": {"acceptedNames": made["spec"]["names"], "conditions": [established]}})

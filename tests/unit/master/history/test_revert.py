@@ -1,10 +1,9 @@
 import base64
 
-import msgspec
 import pytest
 import trio
 
-from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment
+from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment, establish_definitions
 
 WEB = "deployments.apps/default/web"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -25,12 +24,6 @@ CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage":
 
 def secret(value):
     return {"metadata": {"name": "key"}, "data": {"k": base64.b64encode(value).decode()}}
-
-
-def establish(api):
-    stored = msgspec.json.decode(api.store.view().stored("CustomResourceDefinition", "", "pets.example.com").json)
-    conditions = [{"type": "Established", "status": "True"}]
-    api.write({**stored, "status": {"acceptedNames": NAMES, "conditions": conditions, "storedVersions": ["v1"]}})
 
 
 async def image(api):
@@ -217,8 +210,9 @@ async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_o
 
 
 async def test_custom_objects_have_revisions_and_come_back_with_their_definition(api, nursery, autojump_clock):
+    nursery.start_soon(establish_definitions, api)
     await api.made("POST", DEFINITIONS, DEFINITION)
-    establish(api)
+    await trio.sleep(1)
     await api.made(
         "POST", PETS, {"apiVersion": "example.com/v1", "kind": "Pet", "metadata": {"name": "tom"}, "legs": 4}
     )
@@ -231,11 +225,6 @@ async def test_custom_objects_have_revisions_and_come_back_with_their_definition
     api.remove("Pet.example.com", "default", "tom")
     api.remove("CustomResourceDefinition", "", "pets.example.com")
 
-    async def establish_later():
-        await trio.sleep(0.5)
-        establish(api)
-
-    nursery.start_soon(establish_later)
     await api.revert("customresourcedefinitions//pets.example.com")
     assert (await api.made("GET", f"{PETS}/tom"))["legs"] == 4
 

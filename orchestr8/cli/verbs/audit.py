@@ -1,0 +1,75 @@
+"""Show the requests that the masters have recorded, for `orchestr8 audit`."""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Any
+
+import click
+
+from orchestr8.cli import output
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.history import Document, local_time, newest_entries, resource_name
+from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.errors import BadRequest
+
+_SINCE_SECONDS_MAX = 10 * 365 * 86_400
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 audit                              the newest requests that changed something or read a Secret
+  orchestr8 audit --user jo --since 2h         what one person did
+  orchestr8 audit secrets -n shop --verb get   who read Secrets there
+  orchestr8 audit deploy/web -o json           all about one object
+  orchestr8 audit --failed                     what was refused
+"""
+)
+@click.argument("what", nargs=-1, metavar="[KIND[/NAME]]", shell_complete=complete_names())
+@click.option("--user", "by", metavar="NAME", help="Show only requests of this user.")
+@click.option("--verb", metavar="VERB", help="Show only this verb: create, update, patch, delete, get.")
+@click.option("--failed", is_flag=True, help="Show only requests that were refused or failed.")
+@click.option("--since", metavar="TIME", help="Show only requests of the last 30m, 2h or 7d.")
+@click.option("--limit", type=click.IntRange(1), default=100, show_default=True, help="How many of the newest.")
+@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@with_cluster
+def audit(
+    cluster: Cluster,
+    what: tuple[str, ...],
+    by: str | None,
+    since: str | None,
+    limit: int,
+    output_format: str | None,
+    **query: Any,
+) -> None:
+    """Show who changed what and who read Secrets, from the audit logs of all masters; with -n of one namespace."""
+    if what:
+        item, *others = cluster.items(what)
+        if others:
+            raise BadRequest("name one kind or one object")
+        query |= {"resource": resource_name(item), "name": item.name}
+    if since:
+        seconds = min(duration_seconds(since), _SINCE_SECONDS_MAX)
+        query["since"] = (dt.datetime.now(dt.UTC) - dt.timedelta(seconds=seconds)).isoformat()
+    entries, page = newest_entries(cluster, "audit", None, limit, user=by, namespace=cluster.namespace_asked, **query)
+    for master in page["masters"]:
+        if master["problem"]:
+            output.print_warnings([f"the requests of master {master['name']} are missing: {master['problem']}"])
+        elif master["lost"]:
+            output.print_warnings([f"master {master['name']} could not record {master['lost']} requests"])
+    if output_format is not None:
+        output.show_object({"entries": entries}, output_format)
+    elif entries:
+        columns = ["Time", "User", "Verb", "Namespace", "Object", "Code", "From", "Master"]
+        output.TextTable(columns).show(map(_row, entries))
+    else:
+        click.echo("No such requests are on record.", err=True)
+
+
+def _row(entry: Document) -> list[Any]:
+    user = f"{entry['by']} as {entry['user']}" if "by" in entry else entry["user"]
+    verb = f"{entry['verb']} (dry run)" if entry.get("dryRun") else entry["verb"]
+    named = " ".join(filter(None, (entry.get("resource"), entry.get("name")))) or entry.get("path", "")
+    where = entry.get("namespace", "")
+    return [local_time(entry["time"]), user, verb, where, named, entry["code"], entry["address"], entry["master"]]

@@ -1,0 +1,89 @@
+"""history, timeline, diff, revert and audit as they are typed, against the real API over TLS."""
+
+import json
+import re
+from functools import partial
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from orchestr8.cli.main import main
+from tests.unit.master.apiserver.kubectl import kubectl_for
+from tests.unit.master.history.cluster import DEPLOYMENTS, HistoryApi, deployment
+
+
+async def typed(line, kubeconfig, stdin=None, code=0):
+    environment = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
+    result = await trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), stdin, environment))
+    assert result.exit_code == code, f"{result.output}{result.exception!r}"
+    return result.output
+
+
+@pytest.fixture
+async def api():
+    return HistoryApi()
+
+
+@pytest.fixture
+async def cli(api, tmp_path):
+    async with kubectl_for(api, tmp_path) as served:
+        yield partial(typed, kubeconfig=served.kubeconfig())
+
+
+def cells(table):
+    return [re.split(r"\s{3,}", re.sub(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", "T", line)) for line in table.splitlines()]
+
+
+async def test_a_change_and_a_deletion_are_found_compared_and_reverted(api, cli):
+    await cli("apply -f -", stdin=json.dumps(deployment()))
+    assert "no earlier version" in await cli("revert deploy/web", code=3)
+    await cli("set image deploy/web web=nginx:2")
+    change = "spec.template.spec.containers[web].image: nginx:1 → nginx:2"
+    assert cells(await cli("history deploy/web")) == [
+        ["REVISION", "TIME", "AUTHOR", "CHANGE", "DETAILS"],
+        ["3", "T", "kubernetes-admin", "Created"],
+        ["4", "T", "kubernetes-admin", "Updated", change],
+    ]
+    assert cells(await cli("timeline deploy web --limit 1"))[-1] == [
+        *("T", "Change", "Updated", "deployment/web"),
+        f"revision 4 by kubernetes-admin: {change}",
+    ]
+    assert "-      - image: nginx:1\n+      - image: nginx:2\n" in await cli("diff deploy/web", code=1)
+    assert "+kind: Deployment" in await cli("diff deploy/web --revision 3", code=1)
+    assert "image: nginx:1" in await cli("history deploy/web --revision 3")
+
+    revision = api.store.revision
+    for shown in (await cli("revert deploy/web --dry-run"), await cli("revert deploy/web", stdin="n\n", code=1)):
+        assert "-      - image: nginx:2\n+      - image: nginx:1\n" in shown and api.store.revision == revision
+    assert (await cli("revert deploy/web", stdin="y\n")).endswith("deployment/web reverted\n")
+    assert await cli("revert deploy/web --to-revision 3") == "deployment.apps/web unchanged\n"
+
+    await cli("delete deploy/web")
+    assert [row[3:] for row in cells(await cli("history -A --deleted"))[1:]] == [["Deleted", "deployment/web"]]
+    assert (await cli("revert deploy/web --yes")).endswith("deployment/web brought back\n")
+    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
+
+
+async def test_apply_goes_on_where_a_revert_has_left_the_object(api, cli):
+    def file(**data):
+        return json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data})
+
+    await cli("apply -f -", stdin=file(a="1", b="2"))
+    await cli("apply -f -", stdin=file(a="1"))
+    await cli("revert cm/c --yes")
+    assert await cli("get cm c -o jsonpath={.data.b}") == "2"
+    await cli("apply -f -", stdin=file(a="3"))
+    assert (await api.made("GET", "/api/v1/namespaces/default/configmaps/c"))["data"] == {"a": "3"}
+
+
+async def test_mistakes_get_words(api, cli):
+    await cli("apply -f -", stdin=json.dumps(deployment()))
+    await cli("scale deploy/web --replicas 3")
+    await api.grant("vera", "view", "default")
+    assert "you may not update deployments.apps here" in await cli("revert deploy/web --yes --as vera", code=1)
+    assert "name one object" in await cli("history pods", code=1)
+    assert "no revision 99" in await cli("diff deploy/web --revision 99", code=3)
+    assert "either files" in await cli("diff", code=2)
+    assert await cli("history pod/none") == "Nothing about pod/none in the last 7 days.\n"
+    assert "runs an older version" in await cli("audit", code=3)
