@@ -28,6 +28,7 @@ Examples:
 )
 @click.argument("what", nargs=-1, metavar="[KIND[/NAME]]", shell_complete=complete_names())
 @click.option("--user", "by", metavar="NAME", help="Show only requests of this user.")
+@click.option("--name", metavar="NAME", help="Show only requests about objects of this name, of any kind.")
 @click.option("--verb", metavar="VERB", help="Show only this verb: create, update, patch, delete, get.")
 @click.option("--failed", is_flag=True, help="Show only requests that were refused or failed.")
 @click.option("--since", metavar="TIME", help="Show only requests of the last 30m, 2h or 7d.")
@@ -48,7 +49,7 @@ def audit(
         item, *others = cluster.items(what)
         if others:
             raise BadRequest("name one kind or one object")
-        query |= {"resource": resource_name(item), "name": item.name}
+        query |= {"resource": resource_name(item), "name": item.name or query["name"]}
     if since:
         seconds = min(duration_seconds(since), _SINCE_SECONDS_MAX)
         query["since"] = (dt.datetime.now(dt.UTC) - dt.timedelta(seconds=seconds)).isoformat()

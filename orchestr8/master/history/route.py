@@ -51,7 +51,7 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
         case ["timeline"]:
             value = await question.timeline()
         case ["revisions"]:
-            value = await question.page(reversed(question.revisions()))
+            value = await question.own_revisions()
         case ["diff"]:
             value = await question.diff()
         case ["object"]:
@@ -68,6 +68,7 @@ class _Question:
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
         self._oldest_millis = oldest_kept_millis(deps.clock.now())
         resource, namespace, name = map(self._query.text, ("resource", "namespace", "name"))
+        self._after = self._query.number("after") or 0
         self._subject: Key | None = None
         self._label = ""
         if resource or name:
@@ -100,14 +101,19 @@ class _Question:
             raise BadRequest(f"only={only[:100]}: give changes, deletions or warnings")
         subject = self._subject or (Key("Namespace", "", namespace) if namespace else None)
         history, reader, is_wanted = self._history, self._reader(), timeline.FILTERS[only]
-        entries = timeline.entries_about(subject, history.revisions, history.notes, self._deps.store.view())
-        return await self.page(
+        entries = timeline.entries_about(
+            subject, self._after, history.revisions, history.notes, self._deps.store.view()
+        )
+        return await self._page(
             each
             for each in entries
             if is_wanted(each) and each.unix_millis >= self._oldest_millis and reader.sees(each)
         )
 
-    async def page(self, newest_first: Iterable[Entry]) -> dict[str, Any]:
+    async def own_revisions(self) -> dict[str, Any]:
+        return await self._page(each for each in reversed(self.revisions()) if each.revision > self._after)
+
+    async def _page(self, newest_first: Iterable[Entry]) -> dict[str, Any]:
         """Return the entries that ``before`` and ``limit`` choose, and how complete the history is."""
         before, limit = self._query.number("before"), self._query.number("limit") or _PAGE
         if limit > _PAGE_MAX:
@@ -121,6 +127,7 @@ class _Question:
         cut = [next(iter(ledger)).time for ledger in (history.revisions, history.notes) if ledger.is_full]
         size_bytes = sum(entry.size_bytes for entry, _, _ in rows)
         return {
+            "revision": history.revision,
             "next": found[limit - 1].revision if len(found) > limit else None,
             "keptDays": limits.REVISIONS_KEEP_SECONDS // 86_400,
             "fullSince": max(cut, default=None),

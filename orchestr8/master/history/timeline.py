@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator
+from itertools import takewhile
 from typing import Any
 
 import msgspec
@@ -25,28 +26,24 @@ FILTERS: dict[str, Callable[[Entry], bool]] = {
 }
 
 
-def entries_about(subject: Key | None, revisions: Ledger, notes: Ledger, view: View) -> Iterator[Entry]:
-    """Yield what concerns the subject, newest first; None is the whole cluster."""
+def entries_about(subject: Key | None, after: int, revisions: Ledger, notes: Ledger, view: View) -> Iterator[Entry]:
+    """Yield what concerns the subject since the revision ``after``, newest first; None is the whole cluster."""
+    everything = _merged(reversed(revisions), reversed(notes), revisions)
+    recent = takewhile(lambda entry: entry.revision > after, everything)
     if subject is None:
-        return _merged(reversed(revisions), reversed(notes), revisions)
+        return recent
     if subject.kind == "Namespace":
-        inside = (
-            (each for each in reversed(ledger) if each.key.namespace == subject.name or each.key == subject)
-            for ledger in (revisions, notes)
-        )
-    elif subject.kind == "Node":
-        inside = (
-            (each for each in reversed(ledger) if each.node == subject.name or each.key == subject)
-            for ledger in (revisions, notes)
-        )
-    else:
-        family = _family(subject, revisions, notes, view)
-        inside = (
-            (each for each in sorted((each for key in family for each in ledger.of(key)), key=_newest_first))
-            for ledger in (revisions, notes)
-        )
-    own_revisions, own_notes = inside
-    return _merged(own_revisions, own_notes, revisions)
+        return (each for each in recent if each.key.namespace == subject.name or each.key == subject)
+    if subject.kind == "Node":
+        return (each for each in recent if each.node == subject.name or each.key == subject)
+    if next(recent, None) is None:
+        return iter(())  # the usual answer to an open page
+    family = _family(subject, revisions, notes, view)
+
+    def of_family(ledger: Ledger) -> list[Entry]:
+        return sorted((each for key in family for each in ledger.of(key) if each.revision > after), key=_newest_first)
+
+    return _merged(of_family(revisions), of_family(notes), revisions)
 
 
 def deleted_with(entry: Entry, revisions: Ledger, definition: str) -> Entry | None:
@@ -69,6 +66,7 @@ def describe(entry: Entry, names: KindNames, cause: Entry | None) -> dict[str, A
         message = f"on {entry.node}"
     elif cause is not None:
         message = f"with {cause.key.kind.lower()} {cause.key.name}"
+    comes_back_otherwise = entry.key.kind == "Node" or (entry.key.kind == "Pod" and entry.owner is not None)
     return {
         "revision": entry.revision,
         "time": entry.time,
@@ -81,6 +79,7 @@ def describe(entry: Entry, names: KindNames, cause: Entry | None) -> dict[str, A
         "namespace": entry.key.namespace,
         "name": entry.key.name,
         "node": entry.node,
+        "canRevert": bool(entry.before) and not (entry.reason == DELETED and comes_back_otherwise),
     }
 
 

@@ -209,10 +209,11 @@ async def test_a_namespace_comes_back_with_what_was_in_it_and_says_what_became_o
     assert [each["name"] for each in (await api.revert("namespaces//other"))["steps"]] == ["key"]
 
 
-async def test_custom_objects_have_revisions_and_come_back_with_their_definition(api, nursery, autojump_clock):
+async def test_custom_objects_have_revisions_and_come_back_with_their_definition(api, nursery):
     nursery.start_soon(establish_definitions, api)
     await api.made("POST", DEFINITIONS, DEFINITION)
-    await trio.sleep(1)
+    async with api.store.watch(api.store.revision) as established:
+        await anext(established)
     await api.made(
         "POST", PETS, {"apiVersion": "example.com/v1", "kind": "Pet", "metadata": {"name": "tom"}, "legs": 4}
     )

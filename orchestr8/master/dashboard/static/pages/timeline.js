@@ -1,0 +1,15 @@
+// Shows the timeline of the cluster, of the chosen namespace, or of one object.
+
+import { h, href, objectLink, quote } from "../lib/ui.js";
+import { subjectOf, timeline } from "../timeline.js";
+
+export default async function (page) {
+  const subject = page.parts.length ? subjectOf(page.parts) : { namespace: page.namespace };
+  const { resource, namespace, name } = subject;
+  if (name) {
+    const all = h("a", { href: href("timeline") }, "Timeline");
+    page.title(`Timeline of ${name}`, all, namespace, objectLink(resource, namespace, name, `${resource} ${name}`));
+  }
+  page.command(`orchestr8 timeline ${subject.words ?? (namespace ? `-n ${quote(namespace)}` : "-A")}`);
+  return h("div", { class: "card" }, await timeline(subject, page));
+}
