@@ -1,0 +1,53 @@
+"""Logs of a whole workload, of deleted pods and the history of usage, with real containers on both workers."""
+
+from __future__ import annotations
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.manifests import container, pod
+from tests.cluster.space import space
+
+STATE = "/var/lib/orchestr8/worker"
+# More than is kept of a deleted pod, then a line that conmon cuts into pieces, and last words.
+TALKER = (
+    "trap 'echo ERROR goodbye from $(hostname); exit 0' TERM; yes $(printf %0200d 0) | head -n 8000;"
+    "printf 'long %020000d\\n' 7; echo WARN hello from $(hostname); while true; do sleep 0.2; done"
+)
+
+
+def test_logs_and_usage_outlive_their_pod_and_their_worker(cluster: Cluster) -> None:
+    def cli(line: str) -> list[str]:
+        return cluster.cli("-n", "talk", *line.split(), check=False).splitlines()
+
+    def used() -> dict[str, set[int]]:
+        items = cluster.api.get("/orchestr8/v1/usage/namespaces/talk/pods?minutes=30")["items"]
+        return {
+            item["name"]: {item["start"] + 60 * i for i, value in enumerate(item.get("memoryBytes", ())) if value}
+            for item in items
+        }
+
+    with space(cluster.api, "talk") as here:
+        for worker in cluster.workers:
+            talker = pod(f"on-{worker.name}", container(TALKER), nodeName=worker.name)
+            talker["metadata"]["labels"] = {"app": "talk"}
+            here.create(talker)
+        one, other = (f"on-{worker.name}" for worker in cluster.workers)
+        hellos = [f"[{name}/main] WARN hello from {name}" for name in (one, other)]
+        until("both say hello", lambda: sorted(cli("logs -l app=talk --level warn")), holds=hellos.__eq__, seconds=60)
+        stamped = [line.split()[1] for line in cli("logs -l app=talk --timestamps")]
+        assert len(stamped) == 2 * 8002 and [each[:26] for each in stamped] == sorted(each[:26] for each in stamped)
+
+        here.delete("Pod", one)
+        before = until("the other is measured", used, holds=lambda now: one not in now and now[other], seconds=60)
+        for worker in cluster.workers:
+            cluster.stop(worker.name, "worker")
+            cluster.start_worker(worker.name)
+        until("its history is back", used, holds=lambda now: now[other] >= before[other], seconds=60)
+        saved = f"{cluster.workers[1].name} has saved it"
+        assert cluster.workers[1].run(["test", "-s", STATE + "/usage-history"], check=False).returncode == 0, saved
+        kept = until("the deleted pod is read", lambda: cli(f"logs {one} --deleted"), holds=bool, seconds=60)
+        assert kept[-3:] == [f"long {7:020000}", f"WARN hello from {one}", f"ERROR goodbye from {one}"]
+        assert 4_000 < len(kept) < 5_000
+
+    with space(cluster.api, "talk"):
+        assert cli(f"logs {one} --deleted") == []
