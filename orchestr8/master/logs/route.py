@@ -7,6 +7,7 @@ connections that a browser opens to a host. docs/logs-and-usage.md describes par
 from __future__ import annotations
 
 import datetime as dt
+import math
 from contextlib import suppress
 
 import msgspec
@@ -29,10 +30,13 @@ from orchestr8.master.apiserver.messages import (
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale, with_staleness
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
+from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
 from orchestr8.master.logs.fan_out import FanOut, chosen_pods
 from orchestr8.store.stored import StoredObject
 
 JSON_LINES = "application/jsonl"
+_SUBPROTOCOL = "logs.orchestr8.io"
+_DELETED_PODS_GUESSED = 10
 _MATCH_CHARS = 1_000
 
 
@@ -63,9 +67,12 @@ class LogsRoute:
             await _find(call, deps, "Pod", namespace, pod)
         if (count := len(chosen_pods(deps.store.view(), search))) > limits.LOG_PODS:
             raise LimitExceeded(f"{count} pods match, at most {limits.LOG_PODS} are read at once: narrow the selector")
+        if search.tail_lines is None and (shared := query.number("tailShared")) is not None:
+            search = msgspec.structs.replace(search, tail_lines=_share(shared, count, search))
         fan_out = FanOut(deps, search, workload, self._worker_streams, stays=query.flag("stay"))
         if request.upgrade:
-            return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), ""), needed)
+            protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
+            return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)
         response = StreamResponse(fan_out.run, content_type=JSON_LINES)
         if accepts_stale(request):
             response = with_staleness(response, deps.staleness_fn(), deps.store.revision)
@@ -95,6 +102,12 @@ def _search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:
         deleted=query.flag("deleted"),
         follow=query.flag("follow") and not query.flag("previous"),
     )
+
+
+def _share(lines: int, pods: int, search: LogSearch) -> int:
+    """Return each pod's part of the lines that a reader has room for. Only workers know how many were deleted."""
+    guessed = _DELETED_PODS_GUESSED if search.deleted and not search.pod else 0
+    return math.ceil(lines / max(pods + guessed, 1))
 
 
 def _since(query: Query, now: dt.datetime) -> float | None:

@@ -33,6 +33,7 @@ async def test_lines_of_all_nodes_come_in_the_order_of_their_time(autojump_clock
         assert read.texts == ["a1", "b1", "c1", "a2", "b2", "c2"]
         assert sorted(read.of("source", "pod")) == ["a", "b", "c"]
         assert (await s.read(f"{WEB}&tailLines=1")).texts == ["a2", "b2", "c2"]
+        assert (await s.read(f"{WEB}&tailShared=3")).texts == ["a2", "b2", "c2"]
         assert (await s.read(f"{WEB}&tailLines=0")).texts == []
         assert (await s.read(f"{WEB}&sinceTime={read.of('line', 'time')[4].replace('+', '%2B')}")).texts == ["b2", "c2"]
         assert (await s.read(f"{WEB}&sinceSeconds=1")).texts == []

@@ -1,0 +1,179 @@
+// Shows the logs of a pod, a workload or a selector, with their filters. The workers search; this file only draws.
+
+import { empty, failure, field, fill, h, isPaused, notice, quote, status } from "./lib/ui.js";
+import { coloured } from "./log_colours.js";
+import { followLogs } from "./log_stream.js";
+
+const LINES = 5_000;
+const LINE_CHARS = 10_000;
+const NOTES = 5;
+const PAINT_MS = 250;
+const TYPING_MS = 300;
+const LEVELS = { "": "Any", debug: "Debug and above", info: "Info and above", warn: "Warnings, errors", error: "Errors" };
+const SINCE = { "": "Any time", 300: "5 minutes", 3600: "1 hour", 21600: "6 hours", 86400: "24 hours" };
+const STATES = {
+  reading: ["busy", "reading"],
+  live: ["ok", "following"],
+  broken: ["bad", "interrupted, connecting again"],
+  end: ["idle", "not following"],
+  paused: ["idle", "paused"],
+};
+
+/**
+ * Returns the view of one of `pod`, `workload` ("Deployment/web") and `selector`; of none, the whole namespace.
+ * `chosen` has the filters to begin with, and `changed(filters)` hears of others. `containers` are names to choose from.
+ */
+export function logView({ namespace, pod, workload, selector, containers = [], signal, chosen = {}, changed }) {
+  const options = (names) => Object.entries(names).map(([value, text]) => h("option", { value }, text));
+  const select = (names, value) => h("select", { value: value in names ? value : "", onchange: start }, options(names));
+  const check = (checked) => h("input", { type: "checkbox", checked: Boolean(checked), onchange: start });
+  const names = { "": "All", ...Object.fromEntries(containers.map((name) => [name, name])) };
+  let typing, reading;
+  const oninput = () => {
+    clearTimeout(typing);
+    typing = setTimeout(start, TYPING_MS);
+  };
+  const inputs = {
+    match: h("input", { type: "search", value: chosen.match ?? "", maxlength: 1_000, oninput }),
+    level: select(LEVELS, chosen.level),
+    since: select(SINCE, chosen.since),
+    container: select(names, chosen.container),
+    previous: check(chosen.previous),
+    deleted: check(chosen.deleted),
+  };
+  const lines = new Lines({ showsPod: !pod, showsContainer: containers.length !== 1 }, signal);
+
+  function start() {
+    if (signal.aborted) return;
+    const valueOf = (input) => (input.type === "checkbox" ? (input.checked ? "true" : "") : input.value);
+    const filters = Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, valueOf(input)]));
+    const { since, ...query } = filters;
+    Object.assign(query, { pod, workload, selector, sinceSeconds: since, allContainers: !filters.container });
+    reading?.abort();
+    reading = new AbortController();
+    lines.take({ type: "begin" });
+    followLogs(namespace, { ...query, tailShared: LINES }, (event) => lines.take(event), AbortSignal.any([signal, reading.signal]));
+    changed?.(filters);
+  }
+
+  start();
+  const filters = h(
+    "div",
+    { class: "log-filters" },
+    field("Search", inputs.match),
+    field("Level", inputs.level),
+    field("Since", inputs.since),
+    containers.length > 1 && field("Container", inputs.container),
+    field("Previous run", inputs.previous),
+    field(pod ? "Also if deleted" : "Deleted pods too", inputs.deleted),
+  );
+  return h("div", { class: "stack" }, filters, lines.element);
+}
+
+/** Returns the command line that prints the same. */
+export function logsCommand({ namespace, pod, workload, selector }, { match, level, since, container, previous, deleted }) {
+  const what = pod || workload ? quote(pod ?? workload) : `-l ${quote(selector ?? "")}`;
+  const options = [
+    container ? `-c ${quote(container)}` : "--all-containers",
+    previous ? "--previous" : "-f",
+    match && `--grep ${quote(match)}`,
+    level && `--level ${level}`,
+    since && `--since ${since / 60}m`,
+    deleted && "--deleted",
+  ];
+  return `orchestr8 logs ${what} -n ${quote(namespace)} ${options.filter(Boolean).join(" ")}`;
+}
+
+/** Keeps the last lines, and draws what has come at most four times a second. */
+class Lines {
+  box = h("div", { class: "log merged", role: "log", "aria-live": "off", "aria-label": "Lines of the log", tabindex: 0 });
+  state = h("span");
+  count = h("span", { class: "muted" });
+  newest = h("button", { type: "button", hidden: true, onclick: () => this.box.scrollTo(0, this.box.scrollHeight) }, "Go to the newest");
+  messages = h("div", { class: "stack" });
+  element = h("div", { class: "stack" }, this.box, h("div", { class: "row log-state" }, this.state, this.count, this.newest), this.messages);
+  timer = null;
+
+  constructor(columns, signal) {
+    Object.assign(this, { columns, signal });
+    this.box.addEventListener("scroll", () => {
+      this.newest.hidden = this.box.scrollHeight - this.box.scrollTop - this.box.clientHeight < 8;
+    });
+    // It gets its size when it is put on the page, or its tab is chosen again.
+    new ResizeObserver(() => this.newest.hidden && this.box.scrollTo(0, this.box.scrollHeight)).observe(this.box);
+  }
+
+  take(event) {
+    if (event.type === "begin") {
+      Object.assign(this, { name: "reading", waiting: [], shown: 0, notes: new Map(), sources: new Map(), error: null });
+    } else if (event.type === "line") {
+      if (this.waiting.push(event) >= 2 * LINES) this.waiting.splice(0, LINES);
+    } else if (event.type === "source") {
+      keepLast(this.sources, `${event.pod}/${event.container}`, event, LINES);
+    } else if (event.type === "note") {
+      keepLast(this.notes, event.node || event.message, event, NOTES);
+    } else {
+      Object.assign(this, { name: event.type, error: event.error });
+    }
+    this.paintSoon();
+  }
+
+  paintSoon() {
+    this.timer ??= setTimeout(() => this.signal.aborted || this.paint(), PAINT_MS);
+  }
+
+  paint() {
+    this.timer = null;
+    const waits = isPaused() && this.shown > 0; // a search that is begun during a pause still gets its first lines
+    fill(this.state, status(...STATES[waits ? "paused" : this.name]));
+    if (waits || document.hidden) return this.paintSoon();
+    if (this.name !== "reading") this.paintLines(); // until then, newer lines push out what would be drawn
+    const notes = [...this.notes.values()].map(({ code, message }) => notice(code ? "warn" : "idle", message));
+    fill(this.messages, notes);
+  }
+
+  paintLines() {
+    const { box, shown } = this, added = this.waiting.splice(0).slice(-LINES), follows = this.newest.hidden || !shown;
+    if (!shown) box.replaceChildren();
+    for (let surplus = shown + added.length - LINES; surplus > 0; surplus--) box.firstChild.remove();
+    box.append(...added.map((line) => this.row(line)));
+    this.shown = Math.min(LINES, shown + added.length);
+    if (!this.shown) box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No line." : "No container has a log."));
+    if (follows) box.scrollTo(0, box.scrollHeight);
+    const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
+    fill(this.count, `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} of ${counted(this.sources.size, "container")}`);
+    if (this.error && this.shown) this.notes.set("", { code: "Error", message: this.error.message });
+  }
+
+  row({ time, pod, container, level, text }) {
+    const date = new Date(time), { showsPod, showsContainer } = this.columns;
+    const isDeleted = this.sources.get(`${pod}/${container}`)?.deleted;
+    const name = [showsPod && pod, showsContainer && container].filter(Boolean).join("/") + (isDeleted ? " (deleted)" : "");
+    const cut = text.length > LINE_CHARS && h("i", { class: "muted" }, ` … ${text.length - LINE_CHARS} more characters`);
+    return h(
+      "div",
+      { class: level || null },
+      h("time", { datetime: time, title: time }, clock(date), " "),
+      name && h("b", { class: `ansi-${colourOf(pod)}` }, name, " "),
+      h("span", coloured(text.slice(0, LINE_CHARS).replace(/\r$/, "").toWellFormed()), cut),
+    );
+  }
+}
+
+const TIME = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
+
+function clock(date) {
+  if (Number.isNaN(date.getTime())) return "unknown";
+  return `${date.toDateString() === new Date().toDateString() ? "" : `${DAY.format(date)} `}${TIME.format(date)}`;
+}
+
+/** Returns green, blue, magenta or cyan: red and yellow are left to errors and warnings. */
+function colourOf(name) {
+  return [2, 4, 5, 6][[...name].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 4];
+}
+
+function keepLast(map, key, value, most) {
+  map.set(key, value);
+  if (map.size > most) map.delete(map.keys().next().value);
+}

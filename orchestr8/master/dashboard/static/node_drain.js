@@ -1,0 +1,130 @@
+// Drains a node from the browser by the rules of `orchestr8 drain --ignore-daemonsets` (cli/evictions.py).
+
+import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "./lib/ui.js";
+
+const ASK_AGAIN_MS = 5_000;
+const NAMED = 8;
+const RISKS = {
+  alone: ["Also evict pods without a controller", "Nothing creates them again"],
+  data: ["Also evict pods with an emptyDir volume", "What is in it is lost"],
+};
+
+export function setSchedulable(node, isSchedulable) {
+  return api.patch(path("node", "", node), { spec: { unschedulable: isSchedulable ? null : true } });
+}
+
+/** Asks what a drain may do, and cordons the node. Resolves to the pods to evict, or null. */
+export async function confirmDrain(node) {
+  const { items } = await api.get(podsOn(node));
+  const leaving = items.filter((pod) => !stays(pod));
+  const risks = Object.entries(RISKS).flatMap(([name, [label, loss]]) => {
+    const pods = leaving.filter((pod) => risksOf(pod).includes(name)), input = h("input", { type: "checkbox" });
+    return pods.length ? [{ input, label, element: field(label, input, `${loss}: ${names(pods)}`) }] : [];
+  });
+  const body = [
+    h("p", `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets and of the node's own files stay.`),
+    h("p", h("a", { href: href("whatif", { drain: node }) }, "What if: see where each pod would go")),
+    risks.map(({ element }) => element),
+  ];
+  const run = async () => {
+    const open = risks.find(({ input }) => !input.checked);
+    if (open) throw new Error(`Nothing was changed. Tick "${open.label}", or move these pods yourself.`);
+    await setSchedulable(node, false);
+  };
+  if (!(await dialog({ title: `Drain ${node}`, body, submit: "Drain", danger: true, run }))) return null;
+  // Pods that were placed while the dialog was open leave too, unless they need a consent that was not asked for.
+  const asked = new Set(leaving.map(({ metadata }) => metadata.uid));
+  const pods = (await api.get(podsOn(node))).items.filter((pod) => !stays(pod));
+  return pods.map((pod) => ({ pod, isAllowed: asked.has(pod.metadata.uid) || !risksOf(pod).length }));
+}
+
+export function podsOn(node, namespace = "") {
+  return `${path("pod", namespace)}?${new URLSearchParams({ fieldSelector: `spec.nodeName=${node}` })}`;
+}
+
+/** Evicts pods, and shows in `element` how far it is and what each waits for, until `stop` or the end of the page. */
+export class Drain {
+  stopped = new AbortController();
+  content = h("div", { class: "stack" });
+  element = section("Drain", this.content);
+  button = h("button", { type: "button", onclick: () => this.stop() }, "Stop draining");
+
+  constructor(chosen, signal) {
+    this.total = chosen.length;
+    this.left = new Map(chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "asking" }]));
+    this.signal = AbortSignal.any([signal, this.stopped.signal]);
+    for (const each of this.left.values()) this.evict(each);
+    this.draw();
+  }
+
+  /** Takes the pods that are on the node now. */
+  update(pods) {
+    const present = new Map(pods.map((pod) => [pod.metadata.uid, pod]));
+    for (const [uid, each] of this.left) {
+      if (present.has(uid)) each.pod = present.get(uid);
+      else this.left.delete(uid);
+    }
+    this.draw();
+  }
+
+  stop() {
+    this.stopped.abort();
+    this.draw();
+  }
+
+  async evict(each) {
+    const { namespace, name, uid } = each.pod.metadata;
+    const eviction = { apiVersion: "policy/v1", kind: "Eviction", metadata: { namespace, name }, deleteOptions: { preconditions: { uid } } };
+    if (!each.isAllowed) return Object.assign(each, { tone: "warn", why: "came meanwhile, and would be lost: drain again" });
+    while (!this.signal.aborted && this.left.has(uid)) {
+      try {
+        await api.post(path("pod", namespace, name, "eviction"), eviction, { signal: this.signal });
+        Object.assign(each, { tone: "busy", why: "ending" });
+        return this.draw();
+      } catch (error) {
+        if (this.signal.aborted) return;
+        if (error.status === 404) this.left.delete(uid);
+        const causes = error.body?.details?.causes?.map(({ message }) => message).join("; ");
+        Object.assign(each, { tone: "warn", why: `has to wait: ${causes || error.message}` });
+        this.draw();
+      }
+      await new Promise((done) => setTimeout(done, ASK_AGAIN_MS));
+    }
+  }
+
+  draw() {
+    const gone = this.total - this.left.size, isStopped = this.signal.aborted;
+    if (!this.left.size) return void fill(this.content, notice("ok", `The node is drained: ${gone} of ${this.total} pods are gone. Uncordon it when it shall take pods again.`));
+    const rows = [...this.left.values()].map(({ pod: { metadata }, tone, why }) => {
+      const kept = metadata.deletionTimestamp && metadata.finalizers && `ending, and kept by its finalizers: ${metadata.finalizers.join(", ")}`;
+      const state = isStopped && !metadata.deletionTimestamp ? status("idle", "stays") : status(kept ? "warn" : tone, kept || why);
+      return h("li", objectLink("pod", metadata.namespace, metadata.name, `${metadata.namespace}/${metadata.name}`), " ", state);
+    });
+    const progress = meter(gone / this.total, `${gone} of ${this.total} pods gone`, "busy");
+    const note = h("span", { class: "muted" }, isStopped ? "Stopped. Drain again to go on." : "It goes on while this page is open.");
+    fill(this.content, h("div", { class: "row" }, progress, note), h("ul", { class: "draining" }, rows), !isStopped && this.button);
+  }
+}
+
+function stays({ metadata, status: { phase } = {} }) {
+  if (metadata.annotations?.["kubernetes.io/config.mirror"]) return true;
+  return controllerOf(metadata)?.kind === "DaemonSet" && !hasFinished(phase);
+}
+
+function risksOf({ metadata, spec, status: { phase } = {} }) {
+  if (hasFinished(phase)) return [];
+  return [!controllerOf(metadata) && "alone", spec.volumes?.some((volume) => volume.emptyDir) && "data"].filter(Boolean);
+}
+
+function controllerOf(metadata) {
+  return metadata.ownerReferences?.find((owner) => owner.controller);
+}
+
+function hasFinished(phase) {
+  return phase === "Succeeded" || phase === "Failed";
+}
+
+function names(pods) {
+  const first = pods.slice(0, NAMED).map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
+  return first.join(", ") + (pods.length > NAMED ? ` and ${pods.length - NAMED} more` : "");
+}

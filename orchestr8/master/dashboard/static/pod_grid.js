@@ -1,0 +1,70 @@
+// Draws each node's pods as cells. The cells of one state are one path, so 5,000 pods take a few hundred elements.
+
+import { empty, go, h, objectHref, objectLink, svg } from "./lib/ui.js";
+
+const STEP = 16;
+const COLUMNS = 14;
+// Each state has a shape of its own beside its colour.
+const STATES = {
+  failing: ["bad", (x, y) => `M${x} ${y}l12 12m0 -12l-12 12`],
+  waiting: ["busy", (x, y) => `M${x} ${y + 6}a6 6 0 1 0 12 0a6 6 0 1 0 -12 0`],
+  unknown: ["unknown", (x, y) => `M${x + 6} ${y}l6 6l-6 6l-6 -6z`],
+  ready: ["ok", (x, y) => `M${x + 1} ${y + 1}h10v10h-10z`],
+  finished: ["idle", (x, y) => `M${x + 1} ${y + 6}h10`],
+};
+const STARTING = ["ContainerCreating", "PodInitializing"];
+
+/** Returns one of the names in STATES. What a silent node said last of its pods may no longer be true. */
+export function stateOf({ status = {} }, isNodeSilent) {
+  if (status.phase === "Succeeded") return "finished";
+  if (status.phase === "Failed") return "failing";
+  if (isNodeSilent) return "unknown";
+  if (status.conditions?.some((each) => each.type === "Ready" && each.status === "True")) return "ready";
+  const reasons = [status.initContainerStatuses ?? [], status.containerStatuses ?? []].flat().map(({ state }) => state?.waiting?.reason);
+  return reasons.some((reason) => reason && !STARTING.includes(reason)) ? "failing" : "waiting";
+}
+
+export function toneOf(state) {
+  return STATES[state][0];
+}
+
+/** `silent` has the names of the nodes that no master hears. */
+export function podGrid(nodeNames, pods, silent) {
+  const byNode = new Map(nodeNames.map((name) => [name, []]));
+  for (const pod of pods) {
+    const name = pod.spec.nodeName ?? "";
+    if (!byNode.has(name)) byNode.set(name, []);
+    byNode.get(name).push(pod);
+  }
+  if (!byNode.size) return empty("No pods.");
+  const legend = Object.keys(STATES).map((state) => h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state));
+  const tiles = [...byNode].map(([name, own]) => tile(name, own, silent.has(name)));
+  return [h("ul", { class: "pod-grid" }, tiles), h("div", { class: "row legend muted", "aria-hidden": "true" }, legend)];
+}
+
+function tile(node, pods, isSilent) {
+  const states = pods.map((pod) => stateOf(pod, isSilent));
+  const places = Object.keys(STATES)
+    .map((state) => [state, [...states.keys()].filter((index) => states[index] === state)])
+    .filter(([, indexes]) => indexes.length);
+  const indexAt = ({ offsetX, offsetY }) => Math.floor(offsetY / STEP) * COLUMNS + Math.floor(offsetX / STEP);
+  const onpointermove = (event) => {
+    const pod = pods[indexAt(event)];
+    picture.title = pod ? `${pod.metadata.namespace}/${pod.metadata.name}: ${states[indexAt(event)]}` : "";
+    picture.style.cursor = pod ? "pointer" : "";
+  };
+  const onclick = (event) => {
+    const metadata = pods[indexAt(event)]?.metadata;
+    if (metadata) go(objectHref("pod", metadata.namespace, metadata.name));
+  };
+  const size = { width: COLUMNS * STEP, height: STEP * Math.max(1, Math.ceil(pods.length / COLUMNS)) };
+  const drawing = svg("svg", size, places.map(([state, indexes]) => cells(state, indexes)));
+  const picture = h("div", { class: "cells", "aria-hidden": "true", onpointermove, onclick }, drawing);
+  const counts = places.map(([state, indexes]) => `${indexes.length} ${state}`).join(", ") || "no pods";
+  return h("li", h("strong", node ? objectLink("node", "", node) : "Without a node"), picture, h("span", { class: "muted" }, counts));
+}
+
+function cells(state, indexes) {
+  const [tone, shape] = STATES[state];
+  return svg("path", { class: `cell ${tone}`, d: indexes.map((index) => shape(2 + STEP * (index % COLUMNS), 2 + STEP * Math.floor(index / COLUMNS))).join("") });
+}

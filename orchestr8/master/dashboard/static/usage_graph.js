@@ -1,0 +1,120 @@
+// Draws what a node or pod used over time: sparklines for lists, and graphs whose numbers are also given as text.
+// A value of null is unknown. It leaves a gap, and is never drawn as zero.
+
+import { api, bytes, fill, h, isPaused, svg } from "./lib/ui.js";
+
+const REFRESH_MS = 20_000;
+const RANGES = { 60: "1 hour", 360: "6 hours", 1440: "24 hours" };
+const TABLE_ROWS = 12;
+const HEIGHT = 100;
+const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
+export const SERIES = {
+  cpuCores: { title: "CPU", format: cores },
+  memoryBytes: { title: "Memory", format: bytes },
+  diskBytes: { title: "Disk", format: bytes },
+};
+
+export function cores(count) {
+  if (count === null || count === undefined) return "unknown";
+  return count >= 1 ? `${Number(count.toFixed(2))} ${count < 1.005 ? "core" : "cores"}` : `${Math.round(count * 1000)}m`;
+}
+
+/** Returns a small picture of the values, from zero to `top`. */
+export function sparkline(values, top, label) {
+  return picture(values, Math.max(top || 0, ...known(values)), { class: "sparkline", role: "img", "aria-label": label });
+}
+
+export function podUsage({ namespace, name, signal }) {
+  const path = `namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}`;
+  return usageGraphs(path, { cpuCores: null, memoryBytes: null }, signal);
+}
+
+/** Returns a graph for each series in `capacities`, of the one item at this path below the route. They refresh. */
+export function usageGraphs(path, capacities, signal) {
+  const graphs = h("div", { class: "graphs" }), numbers = h("div", { class: "scroller" }), why = h("span", { class: "muted" });
+  let minutes = 1440, item = { unknown: "" };
+  const buttons = Object.entries(RANGES).map(([value, text]) => {
+    const onclick = () => {
+      minutes = Number(value);
+      draw();
+    };
+    return h("button", { type: "button", value, onclick }, text);
+  });
+  const draw = () => {
+    for (const button of buttons) button.ariaPressed = Number(button.value) === minutes;
+    const shown = Object.keys(capacities).map((name) => ({ ...SERIES[name], values: item[name]?.slice(-minutes) ?? [], capacity: capacities[name] }));
+    const timeOf = (index) => item.start && CLOCK.format(1000 * (item.start + 60 * (item.cpuCores.length - minutes + index)));
+    fill(graphs, shown.map((series) => graph(series, timeOf)));
+    fill(numbers, asTable(shown, minutes, timeOf));
+    fill(why, item.unknown && `Unknown: ${item.unknown}`);
+  };
+  const refresh = async (isFirst) => {
+    if (signal.aborted) return;
+    if (isFirst || !(document.hidden || isPaused())) {
+      item = await api.get(`/orchestr8/v1/usage/${path}`, { signal }).then(({ items }) => items[0], (error) => ({ unknown: error.message }));
+      draw();
+    }
+    setTimeout(refresh, REFRESH_MS);
+  };
+  draw();
+  refresh(true);
+  const ranges = h("div", { class: "row", role: "group", "aria-label": "Time shown" }, buttons, why);
+  return h("div", { class: "stack" }, ranges, graphs, h("details", h("summary", "As a table"), numbers));
+}
+
+function graph({ title, format, values, capacity }, timeOf) {
+  const measured = known(values), peak = Math.max(0, ...measured), top = Math.max(capacity ?? 1.25 * peak, peak);
+  const latest = values.at(-1) ?? values.at(-2); // the minute may be younger than the last sample
+  const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "nothing measured";
+  const readout = h("span", { class: "muted" }, words);
+  const cursor = h("span", { class: "cursor", hidden: true });
+  const onpointermove = ({ clientX }) => {
+    const { left, width } = plot.getBoundingClientRect(), share = Math.min(1, Math.max(0, (clientX - left) / width));
+    const index = Math.round(share * (values.length - 1));
+    [cursor.hidden, cursor.style.left] = [false, `${100 * share}%`];
+    if (values.length) fill(readout, `${timeOf(index)}: ${format(values[index])}`);
+  };
+  const onpointerleave = () => {
+    cursor.hidden = true;
+    fill(readout, words);
+  };
+  const image = picture(values, top, { role: "img", "aria-label": `${title}: ${words}` });
+  const plot = h("div", { class: "plot", onpointermove, onpointerleave }, image, cursor);
+  const ticks = [0, 0.5, 1].map((share) => h("span", values.length ? timeOf(Math.round(share * (values.length - 1))) : ""));
+  const head = h("figcaption", h("span", title), h("strong", format(latest)), readout);
+  const scale = h("div", { class: "axis", "aria-hidden": "true" }, top ? format(top) : "");
+  return h("figure", { class: "graph" }, head, scale, plot, h("div", { class: "axis", "aria-hidden": "true" }, ticks));
+}
+
+function picture(values, top, attributes) {
+  const runs = [[]]; // of values in a row that are known
+  values.forEach((value, x) => (value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))])));
+  const drawn = runs.filter((run) => run.length);
+  const points = (run) => [...run, run.at(-1)].map(([x, y]) => `${x} ${y.toFixed(1)}`).join("L"); // one alone is a dot
+  return svg(
+    "svg",
+    { viewBox: `0 0 ${Math.max(1, values.length - 1)} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes },
+    svg("path", { class: "area", d: drawn.map((run) => `M${run[0][0]} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join("") }),
+    svg("path", { class: "line", d: drawn.map((run) => `M${points(run)}`).join("") }),
+  );
+}
+
+function asTable(shown, minutes, timeOf) {
+  const size = minutes / TABLE_ROWS;
+  const cell = ({ values, format }, from) => {
+    const measured = known(values.slice(from, from + size));
+    return h("td", measured.length ? `${format(mean(measured))} / ${format(Math.max(...measured))}` : "unknown");
+  };
+  const starts = Array.from({ length: shown[0].values.length ? TABLE_ROWS : 0 }, (_, row) => minutes - size * (row + 1));
+  const head = h("tr", ["From", ...shown.map(({ title }) => `${title}, mean / peak`)].map((title) => h("th", { scope: "col" }, title)));
+  const rows = starts.map((from) => h("tr", h("td", timeOf(from)), shown.map((series) => cell(series, from))));
+  return h("table", { class: "numbers", "aria-label": "Usage over time" }, h("thead", head), h("tbody", rows));
+}
+
+function known(values) {
+  return values.filter((value) => value !== null);
+}
+
+function mean(values) {
+  return values.reduce((sum, value) => sum + value, 0) / values.length;
+}

@@ -1,0 +1,113 @@
+"""The Nodes page on real workers."""
+
+from __future__ import annotations
+
+import re
+
+from playwright.sync_api import expect
+
+from tests.cluster.api import NODES
+from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.manifests import container, deployment, pod
+
+ON_W2 = {"nodeSelector": {"kubernetes.io/hostname": "w2"}, "terminationGracePeriodSeconds": 0}
+BUDGET = {
+    "apiVersion": "policy/v1",
+    "kind": "PodDisruptionBudget",
+    "metadata": {"name": "nodes-held"},
+    "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "nodes-held"}}},
+}
+
+
+def button(tab, name):
+    return tab.page.get_by_role("button", name=name, exact=True)
+
+
+def test_nodes_show_their_use_and_are_cordoned_and_drained(cluster, shop, visit):
+    shop.create(deployment("nodes-held", replicas=1, containers=[container()], **ON_W2), pod("nodes-alone", **ON_W2))
+    shop.create(BUDGET)
+    silent = {
+        "metadata": {"name": "nodes-silent"},
+        "status": {
+            "nodeInfo": {"kubeletVersion": HOSTILE},
+            "conditions": [{"type": "Ready", "status": "Unknown", "message": HOSTILE}],
+        },
+    }
+    cluster.api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", **silent})
+    try:
+        _look(shop, visit)
+        _drain(cluster, shop, visit)
+    finally:
+        cluster.api.request("DELETE", f"{NODES}/nodes-silent")
+        cluster.cli("uncordon", "w2")
+        shop.delete("Deployment", "nodes-held")
+
+
+def _look(shop, visit):
+    shop.live_pods("nodes-held", 1)
+    shop.live_pods("nodes-alone", 1)
+    tab = visit("viewer", "nodes")
+    rows = tab.page.get_by_role("table", name="Nodes").get_by_role("row")
+    expect(rows.filter(has_text="w2").locator(".use")).to_have_text([re.compile(r"^\d+ % of \d")] * 3)
+    expect(rows.filter(has_text="w2").locator(".sparkline .line").first).to_have_attribute("d", re.compile("^M"))
+    expect(rows.filter(has_text="nodes-silent").locator(".use, .status")).to_have_text(["unknown"] * 4)
+    expect(rows.filter(has_text="nodes-silent")).to_contain_text(HOSTILE_SHOWN)
+    tile = tab.page.locator(".pod-grid li", has_text="w2")
+    expect(tile).to_contain_text(re.compile(r"\d+ ready"))
+    tab.check_accessibility()
+    tab.screenshot("nodes")
+    tile.locator(".cells").click(position={"x": 8, "y": 8})
+    expect(tab.page).to_have_url(re.compile("#/pod/"))
+
+    tab.go("nodes/nodes-silent")
+    expect(tab.page.get_by_text(re.compile("Unknown: node nodes-silent is not connected"))).to_be_visible()
+    expect(tab.page.locator(".graph strong")).to_have_text(["unknown"] * 3)
+    tab.go("nodes/w2")
+    for name in ("Cordon", "Drain"):
+        expect(button(tab, name)).to_have_attribute("title", re.compile("right to patch nodes"))
+    button(tab, "1 hour").click()
+    expect(tab.page.get_by_role("img", name=re.compile(r"^Memory: mean .*iB, peak"))).to_be_visible()
+    tab.page.get_by_text("As a table").click()
+    expect(tab.page.get_by_role("table", name="Usage over time").get_by_role("row").nth(1)).to_contain_text("iB")
+
+    tab = visit("member", "nodes")
+    expect(tab.page.get_by_text("The nodes themselves are not shown")).to_be_visible()
+    tab.page.get_by_role("link", name="w2").click()
+    expect(tab.page.get_by_role("table", name="Pods").get_by_role("link", name="nodes-alone")).to_be_visible()
+    expect(button(tab, "Drain")).to_have_count(0)
+
+
+def _drain(cluster, shop, visit):
+    def is_cordoned():
+        return cluster.api.get(f"{NODES}/w2")["spec"].get("unschedulable", False)
+
+    tab = visit("admin", "nodes/w2")
+    page, dialog = tab.page, tab.page.get_by_role("dialog")
+    button(tab, "Cordon").click()
+    expect(page.locator(".status", has_text="cordoned")).to_be_visible()
+    assert is_cordoned()
+    button(tab, "Uncordon").click()
+    expect(button(tab, "Cordon")).to_be_visible()
+
+    button(tab, "Drain").click()
+    expect(dialog.get_by_role("link", name="What if")).to_have_attribute("href", "#/whatif?drain=w2")
+    dialog.get_by_role("button", name="Drain").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("Nothing was changed")
+    assert not is_cordoned()
+    for box in dialog.get_by_role("checkbox").all():
+        box.check()
+    dialog.get_by_role("button", name="Drain").click()
+    expect(page.locator(".draining li")).to_have_text([re.compile("shop/nodes-held.* has to wait: .*nodes-held")])
+    assert is_cordoned() and not shop.pods("nodes-alone")
+    tab.check_accessibility()
+    tab.screenshot("node")
+    button(tab, "Stop draining").click()
+    expect(page.locator(".draining li")).to_contain_text("stays")
+
+    shop.delete("PodDisruptionBudget", "nodes-held")
+    button(tab, "Drain").click()
+    dialog.get_by_role("button", name="Drain").click()
+    expect(page.get_by_text("The node is drained: 1 of 1 pods are gone")).to_be_visible()
+    button(tab, "Uncordon").click()
+    expect(page.get_by_text("The node is drained")).to_have_count(0)
+    assert not is_cordoned()
