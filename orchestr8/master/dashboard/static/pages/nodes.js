@@ -1,6 +1,6 @@
 // The Nodes page: all nodes with their use and their pods, or nodes/NAME with its graphs, conditions and actions.
 
-import { action, age, api, bytes, facts, fill, h, href, meter, notice, objectLink, path, quote, section, status, table } from "../lib/ui.js";
+import { action, age, api, bytes, facts, failure, fill, h, href, meter, notice, objectLink, path, quote, section, status, table } from "../lib/ui.js";
 import { confirmDrain, Drain, podsOn, setSchedulable } from "../node_drain.js";
 import { podGrid, stateOf, toneOf } from "../pod_grid.js";
 import { quantity } from "../quantity.js";
@@ -126,7 +126,7 @@ async function oneNode(page, name) {
     h("div", { class: "grid" }, section("Host", about), !namespace && section("Requested by its pods", requested)),
     podSection,
     section("Conditions", conditions),
-    section("Timeline", timeline({ resource: "nodes", name }, page.signal)),
+    section("Timeline", await timeline({ resource: "node", name }, page).catch(failure)),
   ];
 }
 
