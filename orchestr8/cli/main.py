@@ -30,6 +30,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "why": ("status", "Say why a pod is where it is, or nowhere"),
         "status": ("status", "Show masters, nodes and everything that needs attention"),
         "doctor": ("doctor", "Check this host or all of them, and say what mends each problem"),
+        "dashboard": ("dashboard", "Print a link that logs you in to the dashboard"),
     },
     "Make and change objects": {
         "create": ("create", "Create objects from files or from a few words"),

@@ -64,7 +64,7 @@ FindResource = Callable[[str], Resource]
 def print_address(server: str, namespace: str, find: FindResource) -> None:
     """End the answer of the running command with the address of its page, if it has one."""
     context = click.get_current_context()
-    if _is_for_people(context) and (address := address_of(context, server, namespace, find)):
+    if is_for_people(context) and (address := address_of(context, server, namespace, find)):
         click.echo(f"\nIn the dashboard: {address}")
 
 
@@ -81,7 +81,7 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace else "")
 
 
-def _is_for_people(context: click.Context) -> bool:
+def is_for_people(context: click.Context) -> bool:
     """Tell whether the answer is neither JSON, YAML or another format to copy, nor that of a dry run."""
     chosen = context.params.get("output_format")
     is_dry = context.params.get("dry_run") not in (None, False, "none")

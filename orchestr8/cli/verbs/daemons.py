@@ -11,13 +11,15 @@ import os
 import select
 import signal
 import sys
+import threading
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.cluster import Cluster, reporting_errors
 from orchestr8.cli.failures import TIMED_OUT, Failure, needs_root
 from orchestr8.cli.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
 from orchestr8.cli.verbs import masters
@@ -94,13 +96,28 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
         path = kubeconfig_path(kubeconfig)
 
         async def role(lifetime: Lifetime) -> None:
-            await run_up(master, worker, path, lifetime, _print_first_steps)
+            await run_up(master, worker, path, lifetime, _at_ready)
 
         click.echo("starting a cluster of this host ...", err=True)
         _run(role, load, master.master.stop_grace_seconds, role="up", node=host)
 
 
-def _print_first_steps(added: MergedKubeconfig) -> None:
+def _at_ready(added: MergedKubeconfig) -> None:
+    """Print the first steps. A link to log in goes only to a terminal, because a log would keep it."""
+    if not sys.stderr.isatty():
+        _print_first_steps(added, "  orchestr8 dashboard")
+        return
+
+    def print_with_link() -> None:
+        from orchestr8.cli.verbs.dashboard import link_line
+
+        with closing(Cluster([added.path], added.context, None)) as cluster:
+            _print_first_steps(added, link_line(cluster))
+
+    threading.Thread(target=print_with_link, daemon=True).start()  # this thread has to answer the request
+
+
+def _print_first_steps(added: MergedKubeconfig, dashboard_line: str) -> None:
     """Print what a newcomer types next."""
     lines = [
         "",
@@ -108,6 +125,7 @@ def _print_first_steps(added: MergedKubeconfig) -> None:
         "  orchestr8 status",
         "  orchestr8 example > web.yaml",
         "  orchestr8 apply -f web.yaml --wait",
+        dashboard_line,
         *kubeconfig_hints(added, default_kubeconfig()),
         "^C stops orchestr8; its pods run on.",
         "",

@@ -12,10 +12,13 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.http import JSON_PATCH, MERGE, STRATEGIC
 from orchestr8.cli.new_objects import create_object, with_overrides
 from orchestr8.cli.options import parse_map, parse_pairs
+from orchestr8.cli.pages import is_for_people
 from orchestr8.cli.pods import wait_exit_code, wait_started
+from orchestr8.cli.verbs.dashboard import link_line
 from orchestr8.cli.verbs.exec import attach_to
 from orchestr8.cli.verbs.expose import service_for
 from orchestr8.client.resources import with_query
+from orchestr8.dashboard_addresses import object_page
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.terminal_text import program_output
 
@@ -103,6 +106,8 @@ def run(
             del service["metadata"]["labels"]
         create_object(cluster, sender, service)
     if not joins:
+        if sys.stdout.isatty() and not quiet and is_for_people(click.get_current_context()):
+            click.echo(f"\n{link_line(cluster, *object_page('Pod', cluster.namespace, pod['metadata']['name']))}")
         return
     item = ResourceRef(cluster.find("pods"), pod["metadata"]["name"])
     try:

@@ -47,7 +47,8 @@ def authenticate(
         if scheme == SESSION:
             identity = verifier(" ".join((SESSION, *(session_halves(request) or ()))))
         else:
-            identity = verifier(token.strip()) if scheme.lower() == "bearer" and token.strip() else None
+            is_bearer = scheme.lower() == "bearer" and len(token.split()) == 1
+            identity = verifier(token.strip()) if is_bearer else None
         if identity is None:
             raise Unauthenticated("Unauthorized")
         return with_default_group(identity)
@@ -91,7 +92,8 @@ def _check_origin(request: Request) -> None:
     headers = request.headers
     if "x-forwarded-for" in headers or headers.get("authorization", "")[:7].lower() == "bearer ":
         return
-    if headers["origin"].partition("://")[2] != headers.get("host"):
+    is_browser = headers.get("user-agent", "").startswith("Mozilla/")  # WebSocket libraries send any origin
+    if is_browser and headers["origin"].partition("://")[2] != headers.get("host"):
         raise Unauthenticated("a page of another site may not use this browser's login")
 
 

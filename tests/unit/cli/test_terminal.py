@@ -77,6 +77,7 @@ LINES = {
     "why": "why web",
     "status": "status",
     "doctor": "doctor --all",
+    "dashboard": "dashboard pod/web",
     "whatif": "whatif drain w1",
     "drain": "drain w1",
     "cordon": "cordon w1",

@@ -1,0 +1,157 @@
+// Shows the masters and their store, and the things that age: backups, certificates, versions.
+
+import { action, age, api, backUpButton, bytes, duration, facts, fill, h, may, meter, missingRight, notice, now, problemList, section, status, table } from "../lib/ui.js";
+
+const OWN = "/orchestr8/v1";
+const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // backups hold all secrets
+const SOON_DAYS = 30;
+const BACKUPS_SHOWN = 8;
+
+export default async function (page) {
+  page.command("orchestr8 master list");
+  const missing = await missingRight({ verb: "get", path: `${OWN}/status` });
+  if (missing) return notice("idle", `The masters belong to the whole cluster. ${missing}`);
+
+  const [problems, store, versions, summary, files, certificates] = Array.from({ length: 6 }, () => h("div", { class: "stack" }));
+  const masters = table({ label: "Masters", columns: MASTER_COLUMNS, key: (each) => each.name, filter: false });
+  const backups = table({ label: "Backups", columns: BACKUP_COLUMNS, key: (each) => each.name, filter: false, empty: "No backup yet." });
+  const holders = table({ label: "Certificates", columns: CERTIFICATE_COLUMNS, key: (each) => each.kind + each.name });
+  const mayListBackups = await may(EVERYTHING);
+
+  async function readStatus() {
+    const { status: cluster } = await api.get(`${OWN}/problems`, { signal: page.signal });
+    masters.show(cluster.masters.map((each) => ({ ...each, quorum: cluster.quorum })));
+    fill(store, storeFacts(cluster));
+    fill(versions, versionFacts(cluster));
+    fill(summary, cluster.backup && backupFacts(cluster.backup));
+  }
+
+  async function readBackups() {
+    if (!mayListBackups) return fill(files, h("p", { class: "muted" }, "Only administrators may list backups: they hold all secrets."));
+    const { masters: all } = await api.get(`${OWN}/backups`, { signal: page.signal });
+    backups.show(newestBackups(all));
+    fill(files, all.filter((each) => each.problem).map((each) => notice("warn", `${each.master}: ${each.problem}`)), backups);
+  }
+
+  async function readCertificates() {
+    const report = await api.get(`${OWN}/certificates`, { signal: page.signal });
+    holders.show([
+      ...report.authorities.map((each) => ({ ...each, kind: "CA" })),
+      ...report.hosts.map((each) => ({ ...each, kind: each.role })),
+      ...report.people.map((each) => ({ ...each, kind: "person" })),
+    ]);
+    fill(certificates, report.rotation && !report.rotation.finished && notice("busy", report.rotation.line), holders);
+  }
+
+  // These ask every host, and so take long just when a master is lost: the page does not wait for that.
+  const orWhyNot = (place, read) => () => read().catch((error) => fill(place, notice("idle", error.message)));
+  const slow = Promise.all([page.every(60, orWhyNot(files, readBackups)), page.every(60, orWhyNot(certificates, readCertificates))]);
+  page.actions(backUpButton(readBackups));
+  await Promise.all([
+    page.every(2, readStatus),
+    page.problems((report) => {
+      const own = report.problems.filter(({ subject }) => subject.kind === "master" || subject.kind === "cluster");
+      fill(problems, own.length > 0 && problemList(own));
+    }),
+    Promise.race([slow, new Promise((done) => setTimeout(done, 350))]),
+  ]);
+  return [
+    problems,
+    masters,
+    h("div", { class: "grid" }, section("Store", store), section("Versions", versions)),
+    section("Backups", summary, files),
+    section("Certificates", certificates),
+  ];
+}
+
+const unknown = () => h("span", { class: "muted" }, "unknown");
+
+const MASTER_COLUMNS = [
+  { title: "Master", cell: ({ name }) => h("strong", name) },
+  { title: "State", cell: ({ connected }) => (connected ? status("ok", "connected") : status("bad", "not reached")) },
+  { title: "Role", cell: ({ role, quorum }) => (role === "leader" && !quorum ? "led last" : role) },
+  { title: "Address", cell: ({ address }) => h("span", { class: "mono" }, address) },
+  { title: "Lag", sort: (each) => each.lagEntries ?? 0, cell: lag },
+  { title: "", cell: leadButton },
+];
+
+function lag({ role, quorum, lagEntries, lastContactSeconds }) {
+  if (role === "leader" && quorum) return "none";
+  if (lagEntries === null) return unknown();
+  const silent = lastContactSeconds >= 5 ? `, silent for ${duration(lastContactSeconds)}` : "";
+  return (lagEntries ? `${lagEntries} entries` : "none") + silent;
+}
+
+function leadButton({ name, role, connected }) {
+  if (role !== "voter" || !connected) return null;
+  const path = `${OWN}/masters/transfer-leadership`;
+  return action(`Let ${name} lead`, {
+    need: EVERYTHING,
+    confirm: `The leader hands over to ${name}. Writes wait for a moment; pods notice nothing.`,
+    run: () => api.post(path, { to: name }),
+    done: `${name} leads.`,
+  });
+}
+
+function storeFacts({ store, answeredBy, term, revision }) {
+  const share = (used, all, write) => all > 0 && meter(used / all, `${write(used)} of ${write(all)}`);
+  const check = store.selfCheck;
+  const odd = check ? [...check.odd, ...check.undecided] : [];
+  return facts([
+    ["Seen by", `${answeredBy}, term ${term}, revision ${revision}`],
+    ["fsync, 99 %", store.fsyncP99Seconds == null ? unknown() : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
+    ["Objects", share(store.objects, store.objectsMax, (count) => count.toLocaleString("en"))],
+    ["Size", share(store.bytes, store.bytesMax, bytes)],
+    ["Disk", share(store.diskTotalBytes - store.diskFreeBytes, store.diskTotalBytes, bytes)],
+    ["Copies", check ? status(odd.length ? "bad" : "ok", `${odd.length ? `differ on ${odd.join(", ")}` : "agree"}, ${duration(check.secondsAgo)} ago`) : "not compared yet"],
+  ]);
+}
+
+function versionFacts({ masters, nodes, upgrade }) {
+  const hosts = [...masters.map((each) => ({ ...each, name: `master ${each.name}` })), ...nodes];
+  const groups = Object.entries(Object.groupBy(hosts, ({ version }) => version.replace(/^v/, "") || "unknown"));
+  const differ = groups.filter(([version]) => version !== "unknown").length > 1;
+  return [
+    h("p", differ ? status("warn", "The hosts run different versions") : status("ok", "One version")),
+    upgrade?.line && h("p", upgrade.line),
+    groups.map(([version, all]) => h("div", h("code", version), h("p", { class: "muted" }, all.map(({ name }) => name).join(", ")))),
+  ];
+}
+
+function backupFacts({ newest, ageSeconds, count, folder, copies }) {
+  const copy = ({ target, problem }) => h("div", status(problem ? "bad" : "ok", target), problem && ` ${problem}`);
+  return facts([
+    ["Newest", newest ? `${duration(ageSeconds)} old` : "none yet"],
+    ["Kept", [`${count} in `, h("code", folder)]],
+    ["Elsewhere", copies.length ? copies.map(copy) : "No copy leaves the masters."],
+  ]);
+}
+
+const BACKUP_COLUMNS = [
+  { title: "File", cell: ({ name }) => h("span", { class: "mono" }, name) },
+  { title: "Age", sort: (each) => -Date.parse(each.header?.made_at), cell: ({ header }) => age(header?.made_at) },
+  { title: "Reason", cell: ({ header, problem }) => (problem ? status("bad", problem) : header.reason) },
+  { title: "Size", class: "number", sort: (each) => each.bytes, cell: (each) => bytes(each.bytes) },
+  { title: "On", cell: ({ masters }) => masters.join(", ") },
+];
+
+function newestBackups(masters) {
+  const copies = masters.flatMap(({ master, entries }) => entries.map((entry) => ({ ...entry, master })));
+  return Object.values(Object.groupBy(copies, ({ name }) => name))
+    .map((same) => ({ ...same[0], masters: same.map(({ master }) => master) }))
+    .sort((one, other) => (other.header?.made_at ?? "").localeCompare(one.header?.made_at ?? ""))
+    .slice(0, BACKUPS_SHOWN);
+}
+
+const CERTIFICATE_COLUMNS = [
+  { title: "Name", cell: ({ name }) => name },
+  { title: "Of", cell: ({ kind }) => kind },
+  { title: "Ends", sort: ({ notAfter }) => notAfter || Infinity, cell: ends },
+];
+
+function ends({ notAfter }) {
+  if (!notAfter) return unknown();
+  const seconds = notAfter - now() / 1000;
+  if (seconds <= 0) return status("bad", "has ended");
+  return status(seconds < SOON_DAYS * 86_400 ? "warn" : "ok", `in ${duration(seconds)}`);
+}

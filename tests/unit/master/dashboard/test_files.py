@@ -1,0 +1,58 @@
+"""The dashboard's files are for everybody, small, and under a policy that lets no text become a script."""
+
+import gzip
+import re
+
+from orchestr8.master.dashboard.files import FOLDER
+from tests.unit.master.dashboard.masters import masters
+
+FIRST_PAGE_BYTES = 120_000
+OWN_FILES = [file for file in FOLDER.rglob("*.*") if "vendor" not in file.parts]
+
+
+def imported(file, found):
+    """Add to ``found`` all that a module needs before it can run."""
+    found.add(file.relative_to(FOLDER).as_posix())
+    for name in re.findall(r'from "(\.[^"]+)";', file.read_text() if file.exists() else ""):
+        if (other := (file.parent / name).resolve()).relative_to(FOLDER).as_posix() not in found:
+            imported(other, found)
+    return found
+
+
+async def test_a_file_is_compressed_on_request_and_not_sent_twice():
+    m1, _ = masters()
+    plain = await m1.call("GET", "/ui/", who=None)
+    small = await m1.call("GET", "/ui/", who=None, accept_encoding="gzip, br")
+    again = await m1.call("GET", "/ui/", who=None, if_none_match=plain.headers["etag"])
+    assert gzip.decompress(small.body) == plain.body == (FOLDER / "index.html").read_bytes()
+    assert (again.status, again.body) == (304, b"")
+    assert (await m1.call("GET", "/ui", who=None)).headers["location"] == "/ui/"
+
+
+async def test_nothing_else_is_open_to_strangers():
+    m1, _ = masters()
+    for path in ("../files.py", "lib/../../files.py", "/etc/passwd", "lib", "\0", "../../api/v1/pods", "login"):
+        assert (await m1.call("GET", f"/ui/{path}", who=None)).status == 404, path
+    assert (await m1.call("PUT", "/ui/main.js", who=None)).status == 405
+    assert (await m1.call("GET", "/uix", who=None)).status == 401
+    assert (await m1.call("GET", "/ui/", who=None, authorization="Bearer wrong")).status == 401
+
+
+async def test_only_the_terminal_may_have_inline_styles_and_nothing_inline_scripts():
+    m1, _ = masters()
+    for file in OWN_FILES:
+        answer = await m1.call("GET", f"/ui/{file.relative_to(FOLDER)}", who=None)
+        policy = answer.headers["content-security-policy"]
+        assert "default-src 'none'; script-src 'self';" in policy
+        assert ("unsafe" in policy) == (file.name == "terminal.html"), file
+
+
+async def test_the_first_page_loads_all_at_once_and_is_small():
+    m1, _ = masters()
+    index = (FOLDER / "index.html").read_text()
+    needed = imported(FOLDER / "pages/problems.js", imported(FOLDER / "main.js", set()))
+    assert set(re.findall(r'rel="modulepreload" href="(.*)"', index)) == needed - {"main.js"}
+    names = ("", "style.css", "icon.svg", *needed)
+    answers = [await m1.call("GET", f"/ui/{name}", who=None, accept_encoding="gzip") for name in names]
+    assert {each.status for each in answers} == {200}
+    assert sum(len(each.body) for each in answers) <= FIRST_PAGE_BYTES
