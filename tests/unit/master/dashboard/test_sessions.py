@@ -127,7 +127,8 @@ async def test_a_logout_ends_the_login_on_every_master_and_is_forgotten_later(au
         assert link["server"] == "https://m2:6443"
         return link["code"]
 
-    assert await link_to_m2() == (code := await link_to_m2())
+    code = await link_to_m2()
+    assert await link_to_m2() == code
     moved, unused = Browser(await open_link(m2, code)), await link_to_m2()
     assert "Max-Age=0" in (await m1.call("DELETE", SESSION, **browser.how)).headers["set-cookie"]
     assert [await each.status_at(m2) for each in (browser, moved, other)] == [401, 401, 200]
