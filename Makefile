@@ -17,7 +17,7 @@ BIN := $(VENV)/bin
 
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
-TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
+TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db
 BENCH_PACKAGES := wrk etcd-server
 

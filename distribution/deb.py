@@ -37,7 +37,7 @@ Maintainer: orchestr8 project <orchestr8@localhost>
 Installed-Size: {size_kib}
 Depends: {depends}
 Recommends: bash-completion, man-db
-Suggests: caddy, openssh-client
+Suggests: haproxy, openssh-client
 Section: admin
 Priority: optional
 Description: turns Linux hosts into a cluster that runs pods through Podman

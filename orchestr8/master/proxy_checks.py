@@ -1,4 +1,4 @@
-"""Read the end of each ingress proxy's log for `orchestr8 status`, to tell of a configuration that one has refused."""
+"""Read the end of each proxy's log for `orchestr8 status`, to tell of a configuration that one has refused."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.limits import KIB
 from orchestr8.master.controllers import ingress
 from orchestr8.master.nodes.sessions import WorkerSessions
-from orchestr8.master.problems.proxies import WatcherLine, last_watcher_line, refused_configuration
+from orchestr8.master.problems.proxies import Verdict, last_verdict, refused_configuration
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -26,20 +26,21 @@ class ProxyChecks:
 
     def __init__(self, sessions: WorkerSessions) -> None:
         self._sessions = sessions
-        self._lines: dict[str | None, WatcherLine] = {}  # by the pod's uid
+        self._verdicts: dict[str | None, Verdict] = {}  # by the pod's uid
         self._look_at = -float("inf")
 
     async def problems(self, view: View) -> list[Problem]:
         pods = view.list(Pod, ingress.NAMESPACE)
-        proxies = {each.metadata.uid: each for each in pods if _is_serving_proxy(each)}
-        self._lines = {uid: line for uid, line in self._lines.items() if uid in proxies}
+        proxies = {each.metadata.uid: each for each in pods if _is_running_proxy(each)}
+        self._verdicts = {uid: said for uid, said in self._verdicts.items() if uid in proxies}
         if proxies and trio.current_time() >= self._look_at:
             self._look_at = trio.current_time() + _REMEMBERED_SECONDS
             with trio.move_on_after(_READ_SECONDS):
                 async with trio.open_nursery() as nursery:
                     for proxy in proxies.values():
                         nursery.start_soon(self._read, proxy)
-        return list(filter(None, (refused_configuration(each, self._lines.get(uid)) for uid, each in proxies.items())))
+        found = (refused_configuration(each, self._verdicts.get(uid)) for uid, each in proxies.items())
+        return list(filter(None, found))
 
     async def _read(self, proxy: Pod) -> None:
         uid, container, log = proxy.metadata.uid, proxy.spec.containers[0].name, bytearray()
@@ -50,10 +51,10 @@ class ProxyChecks:
                     if not isinstance(piece, bytes) or len(log) > _TAIL_BYTES:
                         return
                     log += piece
-            line, before = last_watcher_line(bytes(log)), self._lines.get(uid)
-            if line is not None and not (before is not None and before.port_is_taken):
-                self._lines[uid] = line
+            said, before = last_verdict(bytes(log)), self._verdicts.get(uid)
+            if said is not None and not (before is not None and before.final):
+                self._verdicts[uid] = said
 
 
-def _is_serving_proxy(pod: Pod) -> bool:
-    return pod.metadata.labels.get(ingress.POD_LABEL) == "proxy" and pod.is_ready
+def _is_running_proxy(pod: Pod) -> bool:
+    return ingress.POD_LABEL in pod.metadata.labels and pod.status.phase == "Running"

@@ -34,6 +34,7 @@ class FakeHost:
         self.blobs = FakeBlobs()
         self.deleted_logs = FakeFolder()
         self.files: dict[tuple[str, str], Mapping[str, VolumeFile]] = {}
+        self.haproxy = True
         self.found = HostDevices()
         self.resolver = "nameserver 192.0.2.53\n"
         self.http: Callable[[HttpRequest], int] = lambda request: 200
@@ -99,6 +100,9 @@ class FakeHost:
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
         await trio.lowlevel.checkpoint()
         return self.found
+
+    async def has_haproxy(self) -> bool:
+        return self.haproxy
 
     async def own_image(self, reference: str) -> bytes | None:
         await trio.lowlevel.checkpoint()

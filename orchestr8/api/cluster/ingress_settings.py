@@ -11,8 +11,8 @@ from orchestr8.api.fields import ApiStruct, Int32, about
 
 HTTP_PORT = 80
 HTTPS_PORT = 443
-PROXY_IMAGE = "localhost/orchestr8-ingress:1"  # made by each node from its own Debian package
-HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"
+HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"  # made by each node from its own Debian package
+CADDY_IMAGE = "localhost/orchestr8-ingress:1"  # likewise, by nodes that lack the former
 HAPROXY_FEATURE = "HAProxy"  # in the status of a node that has the package
 
 

@@ -27,7 +27,7 @@ from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, 
 from orchestr8.master.acme import certificate_orders, retries
 from orchestr8.master.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
 from orchestr8.master.controllers import ingress as names
-from orchestr8.master.controllers.ingress.caddy import CHALLENGE_PATH
+from orchestr8.master.controllers.proxy.frontends import CHALLENGE_PATH
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.events import record_events
 from orchestr8.master.protocols import StateReader, TransactionProposer

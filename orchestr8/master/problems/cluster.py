@@ -14,18 +14,14 @@ import msgspec
 from orchestr8.api.events import Event
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master import settings
-from orchestr8.master.controllers.ingress import controller, routing
 from orchestr8.master.problems.pods import NODE_NOT_READY, problem_of
-from orchestr8.problems import CLUSTER, FAILURE, Problem, hurts_of
+from orchestr8.master.problems.proxies import ingress_problems
+from orchestr8.problems import Problem, hurts_of
 from orchestr8.store.view import View
 
 _PATIENCE_SECONDS = 10  # what passes sooner belongs to every start
 _PROBE_SECONDS = 30
 _STEPS = 4  # from a pod to its ReplicaSet to its Deployment, and what a custom kind may add
-_KINDS = frozenset(
-    {"ClusterSettings", "ConfigMap", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"}
-)  # that the configuration of the proxies is made of
 
 
 def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
@@ -93,33 +89,6 @@ def _by_uid(view: View) -> Mapping[str, Sequence[Event]]:
         if event.involved_object.kind == "Pod" and event.involved_object.uid:
             events[event.involved_object.uid].append(event)
     return events
-
-
-def ingress_problems(view: View) -> list[Problem]:
-    """Return a problem for each; none while ingress is off."""
-    return view.derived(_KINDS, _unserved)
-
-
-def _unserved(view: View) -> list[Problem]:
-    ingress = settings.cluster_settings(view).spec.ingress
-    if not ingress.enabled:
-        return []
-    routes = routing.ingress_routes(view)
-    size_bytes = len(controller.config_text(view, routes, ingress))
-    remedy = "orchestr8 get ingresses -A  # use fewer certificates"
-    too_large = Problem(
-        reason="TooMuch", cause=controller.too_large_text(size_bytes), hurts=CLUSTER, remedy=remedy, severity=FAILURE
-    )
-    problems = [
-        Problem(
-            reason="NotServed",
-            cause="; ".join(texts),
-            hurts=f"ingress {name}",
-            remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
-        )
-        for name, texts in sorted(routes.problems.items())
-    ]
-    return [too_large, *problems] if size_bytes > controller.CONFIG_BYTES_MAX else problems
 
 
 def explain_pod(pod: Pod, problem: Problem | None, placing: str, now: dt.datetime) -> str:

@@ -19,6 +19,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.waiting_claims,
     cluster.cluster_problems,
     workloads.stuck_rollouts,
+    proxies.nodes_without_haproxy,
     proxies.ending_certificates,
     ageing.unused_images,
     newer_images.newer_images,

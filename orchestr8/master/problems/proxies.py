@@ -1,91 +1,148 @@
-"""Find what goes wrong at the ingress proxies while they stay ready: a refused configuration, old certificates. Pure.
+"""Find what goes wrong at the proxies: Ingresses not served, a refused configuration, old certificates. Pure.
 
-Caddy goes on with the old configuration if it cannot use the new one, and only its log tells. Its logger ``watcher``
-writes a line for each new file, and an error behind it if that is refused.
+A proxy goes on with the old configuration if it cannot use the new one, and only its log tells: HAProxy's supervisor
+writes a line for each version, Caddy's logger ``watcher`` one for each new file and an error behind it.
 """
 
 from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import re
 from collections.abc import Iterator
 
 import msgspec
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.errors import CorruptState
 from orchestr8.master import settings
-from orchestr8.master.controllers.ingress import routing
+from orchestr8.master.controllers.ingress import controller, routing
+from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.pki.ca import certificate_from_pem
-from orchestr8.problems import FAILURE, Problem
+from orchestr8.problems import CLUSTER, FAILURE, Problem
 from orchestr8.store.view import View
 
 _ENDS_SOON = dt.timedelta(days=14)
 _ENDS_SOON_SHARE = 0.2  # of a short life; ACME renews when a third is left
+_REFUSAL_CHARS_MAX = 300
+_SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
+_KINDS = routing.KINDS | {"ConfigMap"}
 
 
-class WatcherLine(msgspec.Struct, frozen=True):
-    """Holds a line of Caddy's log. ``ts``: seconds since the epoch."""
+class Verdict(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what a proxy has said of a configuration. ``refusal``: "" if it serves it.
 
+    ``final``: only a new pod mends it, as Caddy may go on serving on one port what it has refused for the other.
+    """
+
+    refusal: str = ""
+    since_seconds: float = 0.0
+    final: bool = False
+
+
+class _WatcherLine(msgspec.Struct, frozen=True):
     logger: str
     level: str
     ts: float
     msg: str = ""
     error: str = ""
 
-    @property
-    def port_is_taken(self) -> bool:
-        """Tell of a refusal that lasts as long as the proxy: its other port may go on serving what was refused."""
-        return self.level == "error" and "address already in use" in (self.error or self.msg)
 
-
-def last_watcher_line(log: bytes) -> WatcherLine | None:
+def last_verdict(log: bytes) -> Verdict | None:
     for text in reversed(log.splitlines()):
-        if b'"watcher"' in text:
+        if said := _SUPERVISOR_LINE.fullmatch(text):
+            return Verdict(refusal=(said[2] or b"").decode(errors="replace"), since_seconds=int(said[1] or 0))
+        if text.startswith(b"{") and b'"watcher"' in text:
             with contextlib.suppress(msgspec.DecodeError):  # it was cut, or is not Caddy's own
-                line = msgspec.json.decode(text, type=WatcherLine)
+                line = msgspec.json.decode(text, type=_WatcherLine)
                 if line.logger == "watcher":
-                    return line
+                    refusal = line.error or line.msg if line.level == "error" else ""
+                    return Verdict(refusal=refusal, since_seconds=line.ts, final=_port_is_taken(refusal))
     return None
 
 
-def refused_configuration(proxy: Pod, line: WatcherLine | None) -> Problem | None:
-    if line is None or line.level != "error":
+def _port_is_taken(refusal: str) -> bool:
+    return "address already in use" in refusal.lower()
+
+
+def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None:
+    if verdict is None or not verdict.refusal:
         return None
-    node, namespace, name = proxy.spec.node_name or "", proxy.metadata.namespace, proxy.metadata.name
-    why = line.error or line.msg
-    anew = f"orchestr8 delete pod {name} -n {namespace}"
+    node, pod = proxy.spec.node_name or "", f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
+    is_taken, since = _port_is_taken(verdict.refusal), verdict.since_seconds
+    remedy = f"orchestr8 logs {pod}  # correct or remove the route that it names"
+    if is_taken:
+        remedy = "ss -ltnp  # stop what has the port" + (f", then: orchestr8 delete pod {pod}" if verdict.final else "")
+    meanwhile = "serves the old one" if proxy.is_ready else "has no other"
     return Problem(
         reason="ProxyRefusedConfiguration",
-        cause=f"its ingress proxy has refused the new configuration and serves the old one: {why}",
+        cause=f"its proxy has refused the new configuration and {meanwhile}: {verdict.refusal[:_REFUSAL_CHARS_MAX]}",
         hurts=f"node {node}",
-        remedy=f"ss -ltnp  # stop what has the port, then: {anew}"
-        if line.port_is_taken
-        else f"orchestr8 logs {name} -n {namespace}  # correct or remove the Ingress that it names",
+        remedy=remedy,
         severity=FAILURE,
-        hosts=(node,) if line.port_is_taken else (),
-        since=dt.datetime.fromtimestamp(line.ts, dt.UTC) if 0 < line.ts < 2**32 else None,
+        hosts=(node,) if is_taken else (),
+        since=dt.datetime.fromtimestamp(since, dt.UTC) if 0 < since < 2**32 else None,
         lasting=True,
     )
 
 
+def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for node in controller.chosen_nodes(view):
+        if not pods.has_haproxy(node):
+            yield Problem(
+                reason="HAProxyMissing",
+                cause="it lacks the package haproxy or runs an older orchestr8, and serves Ingresses by Caddy if it has"
+                " that: changes close WebSockets, annotations have no effect, and Gateways are not served",
+                hurts=f"node {node.metadata.name}",
+                remedy="apt install haproxy",
+                hosts=(node.metadata.name,),
+                lasting=True,
+            )
+
+
+def ingress_problems(view: View) -> list[Problem]:
+    """Return what is not served; nothing while ingress is off."""
+    return view.derived(_KINDS, _unserved)
+
+
+def _unserved(view: View) -> list[Problem]:
+    problems = []
+    for data in controller.configurations(view).values():
+        try:
+            secret.check_size(data or {})
+        except secret.TooLarge as error:
+            remedy = "orchestr8 get ingresses -A  # use fewer certificates"
+            problems = [Problem(reason="TooMuch", cause=error.message, hurts=CLUSTER, remedy=remedy, severity=FAILURE)]
+    return problems + [
+        Problem(
+            reason="NotServed",
+            cause="; ".join(texts),
+            hurts=f"ingress {name}",
+            remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
+        )
+        for name, texts in sorted(_routes(view).problems.items())
+    ]
+
+
+def _routes(view: View) -> routing.IngressRoutes:
+    is_on = settings.cluster_settings(view).spec.ingress.enabled
+    return routing.ingress_routes(view) if is_on else routing.IngressRoutes()
+
+
+def _lives(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
+    read = ((each.secret, certificate_from_pem(each.chain.encode())) for each in _routes(view).certificates)
+    return [(name, each.not_valid_before_utc, each.not_valid_after_utc) for name, each in read]
+
+
 def ending_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the certificates of Ingresses that have ended or soon will."""
-    if not settings.cluster_settings(view).spec.ingress.enabled:
-        return
-    for served in routing.ingress_routes(view).certificates:
-        try:
-            certificate = certificate_from_pem(served.chain.encode())
-        except CorruptState:  # the proxies' check of the pair has passed it; status must not fail for it
-            continue
-        begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    for full_name, begins, ends in view.derived(routing.KINDS, _lives):
         if ends - now < min(_ENDS_SOON, (ends - begins) * _ENDS_SOON_SHARE):
-            namespace, _, name = served.secret.partition("/")
+            namespace, _, name = full_name.partition("/")
             anew = f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
             yield Problem(
                 reason="IngressCertificateEnds",
                 cause=f"its certificate for Ingresses {'has ended' if ends < now else 'ends'} on {ends:%Y-%m-%d}",
-                hurts=f"secret {served.secret}",
+                hurts=f"secret {full_name}",
                 remedy=f"{anew} | orchestr8 apply -f -  # with ACME: orchestr8 events -n {namespace}",
                 since=ends if ends < now else None,
                 lasting=True,

@@ -1,4 +1,4 @@
-"""Ingress on a real cluster: Caddy on every worker, real Services behind it, HTTP and HTTPS from the segment."""
+"""Ingress on a real cluster: HAProxy on every worker, real Services behind it, HTTP and HTTPS from the segment."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from orchestr8.pki import ca, certificates
-from tests.cluster.api import Refused, is_ready, until
+from tests.cluster.api import Refused, until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
-from tests.cluster.ingress.conftest import PROXIES, SETTINGS, apply
+from tests.cluster.ingress.conftest import SETTINGS, apply
 from tests.cluster.manifests import deployment, service
 
 AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
@@ -116,14 +116,9 @@ def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Clus
             (problem,) = until("status tells", refusals, holds=bool, seconds=60)
         finally:
             other.kill()
-    assert problem["hurts"] == "node w1" and "443: bind: address already in use" in problem["cause"]
-    ingress_on.cli(*problem["remedy"].rpartition("orchestr8 ")[2].split())
-    until(
-        "a new proxy is ready",
-        lambda: ingress_on.api.items(PROXIES),
-        holds=lambda pods: len(pods) == len(ingress_on.workers) and all(map(is_ready, pods)),
-        seconds=60,
-    )
+    assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
+    assert problem["remedy"] == "ss -ltnp  # stop what has the port"
+    asked_until(w1.ip, "one.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
     until("status no longer tells", refusals, holds=lambda found: not found, seconds=60)
 
 

@@ -1,4 +1,4 @@
-"""Serve Ingresses: route requests from outside to Services through one proxy (Caddy) on each chosen node.
+"""Serve Ingresses: route requests from outside to Services through one proxy on each chosen node.
 
 Here are the names of its objects, labels and annotations in the cluster.
 """
@@ -8,8 +8,8 @@ from __future__ import annotations
 CONTROLLER = "orchestr8.io/ingress"  # of the IngressClasses that are served here
 CLASS = "orchestr8"  # the one that is made when ingress is switched on
 NAMESPACE = "kube-system"
-CONFIG = "orchestr8-ingress"  # Secret: what the proxies serve; it holds private keys
-CONFIG_KEY = "caddy.json"
+CADDY_CONFIG = "orchestr8-ingress"  # Secret: what nodes without HAProxy serve; it holds private keys
+CADDY_KEY = "caddy.json"
 CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> what to answer it with (RFC 8555, 8.3)
 ACCOUNT = "orchestr8-acme-account"  # Secret: the key that the authority knows us by
 POD_LABEL = "orchestr8.io/ingress"

@@ -9,39 +9,20 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-import msgspec
-
-from orchestr8.api.config import Secret
 from orchestr8.api.network.ingress import Ingress, IngressTLS
-from orchestr8.pki.certificates import key_pair_problem
+from orchestr8.master.controllers.routes.certificates import read_certificate
+from orchestr8.master.controllers.routes.model import Certificate
+from orchestr8.pki.brought import host_names
 from orchestr8.store.view import View
-
-_CHAIN, _KEY = "tls.crt", "tls.key"
-
-
-class IngressCertificate(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the PEM data of the Secret ``secret`` (namespace/name)."""
-
-    secret: str
-    chain: str
-    key: str
-
-
-class CertificateSelection(msgspec.Struct, frozen=True, kw_only=True):
-    """Presents a certificate of ``secrets``, or none, to clients that ask for one of ``hosts``. No ``hosts``: all
-    others."""
-
-    hosts: tuple[str, ...]
-    secrets: tuple[str, ...]
 
 
 def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
     """Return host -> namespace, where "" is any host that nobody names. ``ingresses``: the oldest first."""
     owners: dict[str, str] = {}
     for ingress in ingresses:
-        evidence_source = [(rule.host or "").lower() for rule in ingress.spec.rules]
-        evidence_source += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
-        for host in (*evidence_source, *([""] if ingress.spec.default_backend is not None else [])):
+        named = [(rule.host or "").lower() for rule in ingress.spec.rules]
+        named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
+        for host in (*named, *([""] if ingress.spec.default_backend is not None else [])):
             owners.setdefault(host, ingress.metadata.namespace)
     return owners
 
@@ -54,12 +35,12 @@ def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str
 
 def certificates(
     view: View, ingresses: Sequence[Ingress]
-) -> tuple[tuple[IngressCertificate, ...], tuple[CertificateSelection, ...], dict[str, list[str]]]:
-    """Return what proxies get, for whom it is presented, and for each Ingress (namespace/name) what is wrong."""
+) -> tuple[tuple[Certificate, ...], dict[str, tuple[Certificate, ...]], dict[str, list[str]]]:
+    """Return all that can be served, those of each host, and for each Ingress (namespace/name) what is wrong."""
     owned = host_owners(ingresses)
-    by_secret: dict[str, IngressCertificate] = {}
+    by_secret: dict[str, Certificate] = {}
     problems: dict[str, list[str]] = defaultdict(list)
-    of_host: dict[str, list[str]] = defaultdict(list)
+    of_host: dict[str, list[Certificate]] = defaultdict(list)
     for ingress in ingresses:
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
         for tls in ingress.spec.tls:
@@ -67,46 +48,32 @@ def certificates(
                 problems[f"{namespace}/{name}"].append(foreign)
             if not tls.secret_name:
                 continue
-            secret = f"{namespace}/{tls.secret_name}"
-            pair = _read(view.get(Secret, namespace, tls.secret_name), secret)
-            if isinstance(pair, str):
-                problems[f"{namespace}/{name}"].append(f"secret {secret} {pair}")
+            found = read_certificate(view, namespace, tls.secret_name)
+            if isinstance(found, str):
+                problems[f"{namespace}/{name}"].append(f"secret {namespace}/{tls.secret_name} {found}")
                 continue
-            by_secret[secret] = pair
+            by_secret[found.secret] = found
             for host in tls.hosts:
-                if owned[host.lower()] == namespace:
-                    of_host[host.lower()].append(secret)
-    return (
-        tuple(by_secret[secret] for secret in sorted(by_secret)),
-        _shown(owned, of_host, sorted(by_secret)),
-        dict(problems),
-    )
+                if owned[host.lower()] == namespace and found not in of_host[host.lower()]:
+                    of_host[host.lower()].append(found)
+    readable = tuple(by_secret[secret] for secret in sorted(by_secret))
+    return readable, _shown(owned, of_host, readable), dict(problems)
 
 
 def _shown(
-    owned: Mapping[str, str], of_host: Mapping[str, list[str]], secrets: list[str]
-) -> tuple[CertificateSelection, ...]:
-    """Return the selections: names before wildcards before the rest.
-
-    A host without a certificate of its own has those of its namespace.
-    """
-    groups: dict[tuple[int, tuple[str, ...]], list[str]] = defaultdict(list)
+    owned: Mapping[str, str], of_host: Mapping[str, list[Certificate]], readable: Iterable[Certificate]
+) -> dict[str, tuple[Certificate, ...]]:
+    """Return each host's certificates. One without any of its own has those of its namespace that fit, or else one."""
+    of_namespace: dict[str, list[Certificate]] = defaultdict(list)
+    naming: dict[tuple[str, str], list[Certificate]] = defaultdict(list)
+    for certificate in readable:
+        namespace = certificate.secret.partition("/")[0]
+        of_namespace[namespace].append(certificate)
+        for name in host_names(certificate.chain):
+            naming[namespace, name].append(certificate)
+    shown = {}
     for host, namespace in owned.items():
-        own = of_host.get(host) or [secret for secret in secrets if secret.startswith(f"{namespace}/")]
-        groups[2 if not host else int(host.startswith("*.")), tuple(sorted(set(own)))].append(host)
-    return tuple(
-        CertificateSelection(hosts=tuple(sorted(filter(None, evidence_source))), secrets=names)
-        for (_, names), evidence_source in sorted(groups.items())
-    )
-
-
-def _read(secret: Secret | None, name: str) -> IngressCertificate | str:
-    """Return the certificate of a Secret, or what is wrong with it."""
-    if secret is None:
-        return "does not exist"
-    chain, key = secret.data.get(_CHAIN, b""), secret.data.get(_KEY, b"")
-    wrong = key_pair_problem(chain, key)
-    # Between the blocks of PEM may stand anything, such as a name in Latin-1.
-    return wrong or IngressCertificate(
-        secret=name, chain=chain.decode(errors="replace"), key=key.decode(errors="replace")
-    )
+        fitting = naming.get((namespace, host)) or naming.get((namespace, f"*.{host.partition('.')[2]}"))
+        others = of_namespace[namespace] if host[:1] in ("", "*") else fitting or of_namespace[namespace][:1]
+        shown[host] = tuple(of_host.get(host) or others)
+    return shown

@@ -6,15 +6,15 @@ Ingress.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator
+from functools import partial
 
 import msgspec
 
-from orchestr8.api.cluster import settings as cluster_settings
 from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.settings import ClusterSettings
-from orchestr8.api.config import ConfigMap, Secret
+from orchestr8.api.config import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.ingress import (
     DEFAULT_CLASS,
@@ -25,13 +25,16 @@ from orchestr8.api.network.ingress import (
     IngressLoadBalancerStatus,
     IngressStatus,
 )
+from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.pods.pod import Pod
-from orchestr8.limits import KIB
+from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
-from orchestr8.master.controllers.ingress import caddy, proxy_pods, routing
+from orchestr8.master.controllers.ingress import caddy, nginx, routing
+from orchestr8.master.controllers.proxy import pods, secret
+from orchestr8.master.controllers.routes.backends import routes_of
 from orchestr8.store.command import Key
-from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
+from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = (
@@ -47,40 +50,57 @@ WATCHED_KINDS = (
 )
 _ALL = Key("Ingress", "", "")
 _RARE = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
+_OWN = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
+_TOLD_KEY = "told"  # in the proxies' Secret: a short hash of each event that was sent, so that none is sent twice
+_TOLD_BYTES = 6
+_EVENTS_MAX = 30  # of one reason for one Ingress
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Plan all of it at once; ``key`` is always the same."""
-    stored_settings = view.get(ClusterSettings, "", cluster_settings.NAME) or cluster_settings.DEFAULTS
-    settings = stored_settings.spec.ingress
-    running = [pod for pod in view.list(Pod, names.NAMESPACE) if pod.metadata.labels.get(names.POD_LABEL) == "proxy"]
-    nodes = proxy_pods.proxy_nodes(view.list(Node), settings)
-    writes = proxy_pods.proxy_writes(nodes, running, settings)
-    if not settings.enabled:
-        return Plan((*writes, *_cleared(view)))
-    wanted = routing.ingress_routes(view)
-    text = config_text(view, wanted, settings)
+    ingress_settings = settings.cluster_settings(view).spec.ingress
+    which, nodes = pods.node_proxies(ingress_settings), chosen_nodes(view)
+    known = view.get(Secret, names.NAMESPACE, which.secret)
+    served = routing.served_ingresses(view)
+    complaints = _complaints(view, served) if ingress_settings.enabled else {}
+    writes = _class(view) if ingress_settings.enabled else []
     events: list[PlannedEvent] = []
-    if len(text) <= CONFIG_BYTES_MAX:
-        written = _config(view, text)
-        writes = [*written, *writes]  # first: a proxy does not start without it
-        events += _told(view, wanted) if written else []
-    else:
-        events += [_too_large(each, len(text)) for each in routing.served_ingresses(view)[-1:]]
-    addresses = _addresses(nodes, running)
-    for ingress in routing.served_ingresses(view):
-        status = _status(addresses)
-        if ingress.status != status:
-            writes.append(UpdateStatus(msgspec.structs.replace(ingress, status=status)))
-    return Plan((*_class(view), *writes), tuple(events))
+    for name, data in configurations(view).items():  # first: a proxy does not start without its own
+        noted = {**data, _TOLD_KEY: b"".join(complaints)} if data is not None and name == which.secret else data
+        try:
+            writes += secret.secret_writes(view, name, noted)
+        except secret.TooLarge as error:
+            events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
+        else:
+            events += _untold(complaints, known) if name == which.secret else []
+    writes += pods.proxy_writes(view, which, nodes, partial(caddy.caddy_pod, which))
+    if ingress_settings.enabled:
+        writes += _status_writes(served, _status(_addresses(nodes, pods.proxies(view, which))))
+    elif known is not None or view.get(Secret, names.NAMESPACE, names.CADDY_CONFIG) is not None:
+        writes += _status_writes(served, IngressStatus())
+    return Plan(tuple(writes), tuple(events))
 
 
-def config_text(view: View, wanted: routing.IngressRoutes, settings: IngressSettings) -> bytes:
-    """Return the configuration that the proxies are to have."""
-    challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
-    answers = challenges.data if challenges is not None else {}
-    return msgspec.json.encode(caddy.config(wanted, settings, answers), order="sorted")
+def chosen_nodes(view: View) -> list[Node]:
+    """Return the nodes that are to have a proxy on their own ports."""
+    wanted = settings.cluster_settings(view).spec.ingress
+    nodes = view.list(Node) if wanted.enabled else []
+    return [node for node in nodes if wanted.node_selector.items() <= node.metadata.labels.items()]
+
+
+def configurations(view: View) -> dict[str, dict[str, bytes] | None]:
+    """Return the data of the proxies' Secrets by their names; None for one that no node needs."""
+    ingress_settings = settings.cluster_settings(view).spec.ingress
+    own = pods.node_proxies(ingress_settings).secret
+    if not ingress_settings.enabled:
+        return {own: None, names.CADDY_CONFIG: None}
+    listeners = routing.ingress_routes(view).listeners
+    have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
+    for_caddy = None
+    if False in have_haproxy:
+        config = caddy.config(view, beside_haproxy=True in have_haproxy)
+        for_caddy = {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
+    return {own: secret.config_data(routes_of(view, listeners)), names.CADDY_CONFIG: for_caddy}
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -92,8 +112,10 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         if namespace == names.NAMESPACE and stored is not None and names.POD_LABEL in stored.obj.metadata.labels:
             yield _ALL
     elif (
-        kind in ("Secret", "ConfigMap") and namespace == names.NAMESPACE and name in (names.CONFIG, names.CHALLENGES)
-    ) or (kind in ("Secret", "Service", "EndpointSlice") and _is_named(view, kind, namespace, name)):
+        (namespace == names.NAMESPACE and name in _OWN)
+        or (namespace, name) == API_SERVICE  # its addresses are forbidden to external names
+        or (kind != "ConfigMap" and _is_named(view, kind, namespace, name))
+    ):
         yield _ALL
 
 
@@ -104,7 +126,7 @@ def all_keys(view: View) -> Iterable[Key]:
 def _is_named(view: View, kind: str, namespace: str, name: str) -> bool:
     for ingress in view.list(Ingress, namespace):
         if kind == "Secret":
-            if any(tls.secret_name == name for tls in ingress.spec.tls):
+            if name in (*(tls.secret_name for tls in ingress.spec.tls), *nginx.secret_names(ingress)):
                 return True
             continue
         backends = [ingress.spec.default_backend]
@@ -119,30 +141,13 @@ def _class(view: View) -> list[Write]:
     """Return the write that creates our class once; what an operator changes of it, or of the default, stays."""
     if view.get(IngressClass, "", names.CLASS) is not None:
         return []
-    annotations = {} if view.list(IngressClass) else {DEFAULT_CLASS: "true"}
-    meta = ObjectMeta(name=names.CLASS, annotations=annotations)
+    marks = {} if view.list(IngressClass) else {DEFAULT_CLASS: "true"}
+    meta = ObjectMeta(name=names.CLASS, annotations=marks)
     return [Create(IngressClass(metadata=meta, spec=IngressClassSpec(controller=names.CONTROLLER)))]
 
 
-def _config(view: View, text: bytes) -> list[Write]:
-    data = {names.CONFIG_KEY: text}
-    known = view.get(Secret, names.NAMESPACE, names.CONFIG)
-    if known is None:
-        meta = ObjectMeta(name=names.CONFIG, namespace=names.NAMESPACE, labels={names.POD_LABEL: "config"})
-        return [Create(Secret(metadata=meta, data=data, type="Opaque"))]
-    return [] if known.data == data else [Update(msgspec.structs.replace(known, data=data))]
-
-
-def _cleared(view: View) -> list[Write]:
-    """Return the writes that delete what ingress has left behind."""
-    writes: list[Write] = []
-    secret = view.get(Secret, names.NAMESPACE, names.CONFIG)
-    if secret is not None:
-        writes.append(Remove(secret))
-        for ingress in routing.served_ingresses(view):
-            if ingress.status != IngressStatus():
-                writes.append(UpdateStatus(msgspec.structs.replace(ingress, status=IngressStatus())))
-    return writes
+def _status_writes(served: Iterable[Ingress], status: IngressStatus) -> list[Write]:
+    return [UpdateStatus(msgspec.structs.replace(each, status=status)) for each in served if each.status != status]
 
 
 def _addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:
@@ -161,18 +166,18 @@ def _status(addresses: Iterable[str]) -> IngressStatus:
     return IngressStatus(load_balancer=IngressLoadBalancerStatus(ingress=places))
 
 
-def _told(view: View, wanted: routing.IngressRoutes) -> list[PlannedEvent]:
-    return [
-        PlannedEvent(ingress, "Warning", "NotServed", text)
-        for ingress in routing.served_ingresses(view)
-        for text in wanted.problems.get(routing.full_name(ingress), ())
-    ]
+def _complaints(view: View, served: Iterable[Ingress]) -> dict[bytes, PlannedEvent]:
+    wanted, found = routing.ingress_routes(view), {}
+    for ingress in served:
+        name = routing.full_name(ingress)
+        for reason, texts in (("NotServed", wanted.problems), ("AnnotationIgnored", wanted.ignored)):
+            for text in texts.get(name, ())[:_EVENTS_MAX]:
+                mark = hashlib.sha256(f"{name} {ingress.metadata.uid} {text}".encode()).digest()[:_TOLD_BYTES]
+                found[mark] = PlannedEvent(ingress, "Warning", reason, text)
+    return found
 
 
-def _too_large(ingress: Ingress, size_bytes: int) -> PlannedEvent:
-    return PlannedEvent(ingress, "Warning", "TooMuch", too_large_text(size_bytes))
-
-
-def too_large_text(size_bytes: int) -> str:
-    text = f"all Ingresses together need {size_bytes} bytes of configuration, {CONFIG_BYTES_MAX} can be told to nodes"
-    return f"{text}: changes are not served any more"
+def _untold(complaints: dict[bytes, PlannedEvent], known: Secret | None) -> list[PlannedEvent]:
+    marks = known.data.get(_TOLD_KEY, b"") if known is not None else b""
+    told = {marks[start : start + _TOLD_BYTES] for start in range(0, len(marks), _TOLD_BYTES)}
+    return [event for mark, event in complaints.items() if mark not in told]

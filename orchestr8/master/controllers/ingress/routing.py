@@ -1,66 +1,68 @@
-"""Combine the cluster's Ingresses into hosts, paths in the order in which they are tried, and addresses to dial. Pure.
+"""Combine the cluster's Ingresses into listeners: for each host one for HTTP and one for TLS. Pure.
 
 Of two Ingresses that claim the same host and path the older one has it. A request is matched by its host first (exact,
 then a wildcard, then rules without host), then by the longest path, at equal length Exact before Prefix. What nothing
-matches goes to a default backend.
-
-A backend is dialled by its Service's own address: the kernel of every node knows which pods are behind it and which of
-them are terminating, so that a pod that comes or goes changes nothing here. A Service without an address is dialled by
-its ready endpoints, an ExternalName by its name.
+matches goes to a default backend. What concerns a whole host is up to the namespace that owns it.
 
 Source: Kubernetes, "Ingress".
 """
 
 from __future__ import annotations
 
-import ipaddress
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 
 import msgspec
+from msgspec.structs import replace
 
-from orchestr8.addresses import is_of_one_host
-from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressBackend, IngressClass
-from orchestr8.api.network.reservations import API_SERVICE
-from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
+from orchestr8.api.network.ingress import OLD_CLASS, HTTPIngressPath, Ingress, IngressClass
 from orchestr8.master import settings
 from orchestr8.master.controllers import ingress as names
-from orchestr8.master.controllers.ingress.certificates import (
-    CertificateSelection,
-    IngressCertificate,
-    certificates,
-    host_owners,
+from orchestr8.master.controllers.ingress import nginx, rules
+from orchestr8.master.controllers.ingress.certificates import certificates, host_owners
+from orchestr8.master.controllers.ingress.nginx import Annotated
+from orchestr8.master.controllers.proxy.checks import rule_problem
+from orchestr8.master.controllers.proxy.frontends import CHALLENGE_PATH
+from orchestr8.master.controllers.proxy.pods import node_proxies
+from orchestr8.master.controllers.routes.model import (
+    Certificate,
+    ClientCertificates,
+    Host,
+    Listener,
+    Match,
+    Redirect,
+    Rule,
+    VirtualHost,
 )
 from orchestr8.store.view import View
 
-_SECURE = ("https", "HTTPS")
-_CLEAR_HTTP2 = "kubernetes.io/h2c"
-
-
-class PathRoute(msgspec.Struct, frozen=True, kw_only=True):
-    """Routes one path. ``path``: without a slash at its end, "" for all. ``exact``: nothing below it."""
-
-    path: str
-    exact: bool
-    upstream: Upstream
-
-
-class VirtualHost(msgspec.Struct, frozen=True, kw_only=True):
-    """Routes one host. ``host`` "": any. ``default``: serves what no path matches."""
-
-    host: str
-    paths: tuple[PathRoute, ...]
-    default: Upstream | None = None
-    redirect: bool = False
+# What the routes are made of.
+KINDS = frozenset({"ClusterSettings", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"})
 
 
 class IngressRoutes(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all routes. ``problems``: Ingress (namespace/name) -> what of it cannot be served."""
+    """Holds what all Ingresses ask for.
 
-    virtual_hosts: tuple[VirtualHost, ...] = ()
-    default: Upstream | None = None
-    certificates: tuple[IngressCertificate, ...] = ()
-    certificate_selections: tuple[CertificateSelection, ...] = ()
+    ``problems`` and ``ignored``: Ingress (namespace/name) -> what of it cannot be served, and what has no effect.
+    """
+
+    listeners: tuple[Listener, ...] = ()
+    certificates: tuple[Certificate, ...] = ()
     problems: dict[str, tuple[str, ...]] = {}
+    ignored: dict[str, tuple[str, ...]] = {}
+
+
+@dataclass
+class _Site:
+    """Collects what Ingresses say of one host. ``paths``: (path, exact) -> its rule, and whether HTTP is sent on."""
+
+    since: str = ""
+    paths: dict[tuple[str, bool], tuple[Rule, bool]] = field(default_factory=dict)
+    default: Rule | None = None
+    redirect: bool = False
+    passthrough: Rule | None = None
+    client_certificates: ClientCertificates | None = None
 
 
 def served_ingresses(view: View) -> list[Ingress]:
@@ -77,51 +79,118 @@ def full_name(ingress: Ingress) -> str:
 
 def ingress_routes(view: View) -> IngressRoutes:
     """Return the routes of all served Ingresses."""
+    return view.derived(KINDS, _with_annotations)
+
+
+def _with_annotations(view: View) -> IngressRoutes:
+    return routes_by(view, lambda ingress: nginx.annotated(view, ingress))
+
+
+def routes_by(view: View, annotated: Callable[[Ingress], Annotated]) -> IngressRoutes:
+    """Return the routes of all served Ingresses, whose annotations are read by ``annotated``."""
     ingresses = served_ingresses(view)
-    owned = host_owners(ingresses)
-    sites: dict[str, VirtualHost] = {}
-    problems: dict[str, list[str]] = {}
-    fallbacks: list[tuple[bool, Upstream]] = []
-    for ingress in ingresses:
-        ingress_problems = problems.setdefault(full_name(ingress), [])
-        namespace = ingress.metadata.namespace
-        own_default = None
+    asked = [(ingress, annotated(ingress)) for ingress in ingresses]
+    sites = _Sites(view, asked)
+    found, of_host, problems = certificates(view, ingresses)
+    for ingress, wishes in asked:
+        problems[full_name(ingress)] = [*sites.add(ingress, wishes), *problems.get(full_name(ingress), ())]
+    return IngressRoutes(
+        listeners=tuple(sites.listeners(of_host)),
+        certificates=found,
+        problems={name: tuple(dict.fromkeys(texts)) for name, texts in problems.items() if texts},
+        ignored={full_name(ingress): wishes.ignored for ingress, wishes in asked if wishes.ignored},
+    )
+
+
+class _Sites:
+    def __init__(self, view: View, asked: list[tuple[Ingress, Annotated]]) -> None:
+        self._view = view
+        self._owned = host_owners(ingress for ingress, _ in asked)
+        self._sites: dict[str, _Site] = defaultdict(_Site)
+        self._fallbacks: list[tuple[bool, Rule]] = []
+        self._with_regexes = {
+            host
+            for ingress, wishes in asked
+            for host in ((rule.host or "").lower() for rule in ingress.spec.rules)
+            if wishes.regex and self._owned[host] == ingress.metadata.namespace
+        }
+
+    def add(self, ingress: Ingress, asked: Annotated) -> Iterator[str]:
+        """Take in an Ingress, and yield what of it cannot be served."""
+        namespace, created, default = ingress.metadata.namespace, ingress.metadata.creation_timestamp, None
         if ingress.spec.default_backend is not None:
-            own_default = resolve_backend(view, namespace, ingress.spec.default_backend)
-            ingress_problems += [own_default.problem] if own_default.problem else []
-            fallbacks.append((bool(ingress.spec.rules), own_default))
-        redirect = ingress.metadata.annotations.get(names.REDIRECT) == "true" and bool(ingress.spec.tls)
+            why = "a default backend serves other hosts too, which do not ask for certificates of clients"
+            wishes = replace(asked, rewrite_target="", closed=why if asked.client_certificates else asked.closed)
+            default = rules.rule_of(self._view, namespace, ingress.spec.default_backend, wishes, Match(), "")
+            yield from filter(None, [default.backends[0].problem])
+            self._fallbacks.append((bool(ingress.spec.rules), default))
         for rule in ingress.spec.rules:
             host = (rule.host or "").lower()
-            known = sites.get(host, VirtualHost(host=host, paths=()))
-            taken = {(path.path, path.exact) for path in known.paths}
-            added = []
+            site, wishes = self._sites[host], asked
+            site.since = site.since or (f"{created:%Y-%m-%dT%H:%M:%SZ}" if created else "")
+            if self._owned[host] == namespace:
+                site.default = site.default or default
+                site.client_certificates = site.client_certificates or asked.client_certificates
+                site.redirect |= ingress.metadata.annotations.get(names.REDIRECT) == "true" and bool(ingress.spec.tls)
+                if asked.client_certificates not in (None, site.client_certificates):
+                    wishes = replace(asked, closed=f"an older Ingress names other authorities for clients of {host}")
+            elif asked.passthrough or asked.client_certificates or "$" in asked.rewrite_target:
+                why = f"{host or 'any host'} belongs to another namespace, and its annotations concern all of it"
+                wishes = replace(asked, closed=why, passthrough=False, regex=False)
+            else:
+                wishes = replace(asked, regex=False)  # an expression could take the owner's paths
             for path in rule.http.paths if rule.http is not None else ():
-                exact = path.path_type == "Exact"
-                path_text = (path.path or "") if exact else (path.path or "").rstrip("/")
-                if (path_text, exact) in taken:
-                    ingress_problems.append(f"{host or 'any host'}{path.path or '/'} belongs to an older Ingress")
-                    continue
-                taken.add((path_text, exact))
-                upstream = resolve_backend(view, namespace, path.backend)
-                ingress_problems += [upstream.problem] if upstream.problem else []
-                added.append(PathRoute(path=path_text, exact=exact, upstream=upstream))
-            sites[host] = VirtualHost(
-                host=host,
-                paths=(*known.paths, *added),
-                default=known.default or (own_default if owned[host] == namespace else None),
-                redirect=known.redirect or (redirect and owned[host] == namespace),
+                yield from filter(None, [self._add_path(ingress, wishes, host, path)])
+
+    def _add_path(self, ingress: Ingress, asked: Annotated, host: str, path: HTTPIngressPath) -> str:
+        site, text, exact = self._sites[host], path.path or "", path.path_type == "Exact"
+        key = (text if exact else text.rstrip("/"), exact)
+        if key in site.paths:
+            return f"{host or 'any host'}{text or '/'} belongs to an older Ingress"
+        match = rules.path_match(text, exact=exact, regex=asked.regex, among_regexes=host in self._with_regexes)
+        rule = rules.rule_of(self._view, ingress.metadata.namespace, path.backend, asked, match, text)
+        has_tls = any(not tls.hosts or {host, _wildcard(host)} & set(tls.hosts) for tls in ingress.spec.tls)
+        redirect = asked.redirect_always or (asked.redirect_with_tls and (has_tls or asked.passthrough))
+        site.paths[key] = rule, redirect and not text.startswith(CHALLENGE_PATH)
+        if asked.passthrough:
+            site.passthrough = site.passthrough or rule
+        wrong = rule_problem(rule)
+        return f"{host or 'any host'}: {wrong}" if wrong else rule.backends[0].problem
+
+    def listeners(self, of_host: dict[str, tuple[Certificate, ...]]) -> Iterator[Listener]:
+        (_, http), (_, https) = node_proxies(settings.cluster_settings(self._view).spec.ingress).ports
+        to_https = Rule(redirect=Redirect(status=308, scheme="https", port=https))
+        fallback = min(self._fallbacks, key=lambda each: each[0])[1] if self._fallbacks else None
+        for name in sorted({"", *self._owned}):
+            # A host that is named only for its certificate is served by the rules that cover it.
+            site = next((self._sites[each] for each in (name, _wildcard(name), "") if each in self._sites), _Site())
+            host = Host(name, one_label=name.startswith("*."))
+            paths = [site.paths[key] for key in sorted(site.paths, key=lambda key: (-len(key[0]), not key[1]))]
+            secure = VirtualHost(
+                host=host, rules=tuple(rule for rule, _ in paths), default=site.default or fallback, since=site.since
             )
-    found_certificates, shown, wrong = certificates(view, ingresses)
-    for name, texts in wrong.items():
-        problems.setdefault(name, []).extend(texts)
-    return IngressRoutes(
-        virtual_hosts=tuple(_in_order(site) for site in sorted(sites.values(), key=_specific_first)),
-        default=min(fallbacks, key=lambda each: each[0])[1] if fallbacks else None,
-        certificates=found_certificates,
-        certificate_selections=shown,
-        problems={name: tuple(dict.fromkeys(texts)) for name, texts in problems.items() if texts},
-    )
+            if site.redirect or site.client_certificates is not None:
+                plain = replace(secure, rules=(), default=to_https)
+            else:
+                sent_on = (replace(to_https, matches=rule.matches) if moves else rule for rule, moves in paths)
+                plain = replace(secure, rules=tuple(sent_on))
+            yield Listener(port=http, host=host, virtual_hosts=(plain,))
+            if site.passthrough is not None:
+                passed = replace(secure, rules=(replace(site.passthrough, matches=(Match(),)),))
+                yield Listener(port=https, protocol="TLS", host=host, virtual_hosts=(passed,))
+            else:
+                yield Listener(
+                    port=https,
+                    protocol="HTTPS",
+                    host=host,
+                    virtual_hosts=(secure,),
+                    certificates=of_host.get(name, ()),
+                    client_certificates=site.client_certificates,
+                )
+
+
+def _wildcard(host: str) -> str:
+    return f"*.{host.partition('.')[2]}"
 
 
 def _is_ours(ingress: Ingress, view: View) -> bool:
@@ -131,121 +200,3 @@ def _is_ours(ingress: Ingress, view: View) -> bool:
         return True
     known = view.get(IngressClass, "", name)
     return known is not None and known.spec.controller == names.CONTROLLER
-
-
-def _specific_first(site: VirtualHost) -> tuple[int, int, str]:
-    kind = 2 if not site.host else 1 if site.host.startswith("*.") else 0
-    return kind, -len(site.host), site.host
-
-
-def _in_order(site: VirtualHost) -> VirtualHost:
-    ordered = sorted(site.paths, key=lambda path: (-len(path.path), not path.exact))
-    return msgspec.structs.replace(site, paths=tuple(ordered))
-
-
-class Upstream(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what the proxy dials for one backend.
-
-    ``dials``: host and port of each. ``problem``: why there is none, for the Ingress's owner.
-    """
-
-    dials: tuple[str, ...] = ()
-    secure: bool = False
-    clear_http2: bool = False
-    problem: str = ""
-
-
-def resolve_backend(view: View, namespace: str, backend: IngressBackend) -> Upstream:
-    reference = backend.service
-    if reference is None or reference.port is None:
-        return Upstream(problem="only Services are served as backends")
-    service = view.get(Service, namespace, reference.name)
-    if service is None:
-        return Upstream(problem=f"there is no service {namespace}/{reference.name}")
-    port = _port(service, reference.port.name, reference.port.number)
-    if port is None:
-        return Upstream(
-            problem=f"service {namespace}/{reference.name} has no port {reference.port.name or reference.port.number}"
-        )
-    if refused := _refused(view, service):
-        return Upstream(problem=f"service {namespace}/{reference.name} {refused}")
-    dials = _dials(view, service, port)
-    return Upstream(
-        dials=dials,
-        secure=port.app_protocol in _SECURE,
-        clear_http2=port.app_protocol == _CLEAR_HTTP2,
-        problem="" if dials else f"service {namespace}/{reference.name} has no address and no ready endpoint",
-    )
-
-
-def _refused(view: View, service: Service) -> str:
-    """Return why the proxy, which is on its node's own network, must not go where an ExternalName leads, or ""."""
-    name = (service.spec.external_name or "").lower().removesuffix(".")
-    if service.spec.type != "ExternalName" or not name:
-        return ""
-    allowed = [each.lower() for each in settings.cluster_settings(view).spec.ingress.external_names]
-    if not any(_matches(each, name) for each in allowed):
-        return f"leads to {name}, which spec.ingress.externalNames of the ClusterSettings does not allow"
-    labels, hosts = name.split("."), _of_hosts(view)
-    # A wildcard for the company's domain also matches the names that the hosts have in it.
-    is_host = name in hosts or (labels[0] in hosts and name not in allowed)
-    if is_host or "localhost" in (labels[0], labels[-1]) or _is_local(name):
-        return f"leads to {name}, which is a host of the cluster itself"
-    return ""
-
-
-def _matches(pattern: str, name: str) -> bool:
-    return name == pattern or (pattern.startswith("*.") and name.partition(".")[2] == pattern[2:])
-
-
-def _is_local(text: str) -> bool:
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
-        return text.rpartition(".")[2].isdecimal()  # resolvers take 127.1 for an address
-    return not is_of_one_host(address)
-
-
-def _of_hosts(view: View) -> set[str]:
-    """Return the names and addresses of nodes, and the addresses of masters."""
-    nodes, api = view.list(Node), view.get(EndpointSlice, *API_SERVICE)
-    return {
-        *(node.metadata.name for node in nodes),
-        *(each.address for node in nodes for each in node.status.addresses),
-        *(address for each in (api.endpoints if api is not None else ()) for address in each.addresses),
-    }
-
-
-def _port(service: Service, name: str | None, number: int | None) -> ServicePort | None:
-    for port in service.spec.ports:
-        if (name and port.name == name) or (number and port.port == number):
-            return port
-    if service.spec.type == "ExternalName" and number:  # it need not list its ports
-        return ServicePort(port=number)
-    return None
-
-
-def _dials(view: View, service: Service, port: ServicePort) -> tuple[str, ...]:
-    """Return host and port of what the Service is reached by."""
-    spec = service.spec
-    if spec.type == "ExternalName":
-        return (f"{spec.external_name}:{port.port}",) if spec.external_name else ()
-    if spec.cluster_ip and spec.cluster_ip != "None":
-        return (_joined(spec.cluster_ip, port.port),)
-    namespace, name = service.metadata.namespace, service.metadata.name
-    dials = {
-        _joined(address, target.port)
-        for part in view.list(EndpointSlice, namespace)
-        if part.metadata.labels.get(SERVICE_NAME) == name
-        for target in part.ports
-        if target.port and (target.name or "") == (port.name or "")
-        for endpoint in part.endpoints
-        if endpoint.conditions is not None and endpoint.conditions.ready
-        for address in endpoint.addresses
-        if not _is_local(address)
-    }
-    return tuple(sorted(dials))
-
-
-def _joined(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

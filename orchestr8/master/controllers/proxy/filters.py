@@ -108,6 +108,8 @@ def path_lines(change: PathChange, match: Match) -> Iterator[str]:
     # The match has seen the decoded path. One that only matches so must not reach the backend as it is.
     yield answer(400, f" unless {{ path -m reg {pattern} }}")
     yield f"{REQUEST} replace-path {pattern} {new}"
+    if change.kind == "Regex":  # a group may bring the first slash itself
+        yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"
 
 
 def redirect_lines(redirect: Redirect, match: Match, listener: Listener) -> Iterator[str]:

@@ -15,12 +15,13 @@ from orchestr8.master.controllers.routes.model import Listener, Routes
 
 MAIN_FILE = "haproxy.cfg"
 OLD_PROCESS_SECONDS = 24 * 3600  # what is open at a change may stay so long
+HEADER_BYTES_MAX = 32 * 1024  # all headers of a request or an answer
 _GLOBAL = (
     'stats socket "${RUN}/admin" mode 600 level admin expose-fd listeners',
     f"hard-stop-after {OLD_PROCESS_SECONDS}s",
     "noreuseport",  # a port that another program has is refused, not shared with it
     "fd-hard-limit 100000",
-    "tune.bufsize 32768",  # all headers of a request or an answer
+    f"tune.bufsize {HEADER_BYTES_MAX}",
     "expose-experimental-directives",  # normalize-uri
     "ssl-default-bind-options ssl-min-ver TLSv1.2",
     "ssl-load-extra-files none",

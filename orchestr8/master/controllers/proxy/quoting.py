@@ -171,7 +171,7 @@ def regex(text: str) -> str:
             re.compile(text)
     except re.error as error:
         raise Unfit(text, f"is not a regular expression: {error.msg}") from None
-    return _quoted(f"{_REGEX_STEPS}^(?:{text})\\z")
+    return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z")
 
 
 def origin(text: str) -> str:

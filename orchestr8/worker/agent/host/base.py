@@ -127,6 +127,10 @@ class Host(Protocol):
         """Return the host's device files that match, its CDI files and graphics cards."""
         ...
 
+    async def has_haproxy(self) -> bool:
+        """Tell whether the package is installed of which the proxy's image is made."""
+        ...
+
     async def own_image(self, reference: str) -> bytes | None:
         """Return the archive of an image that nodes make of their own packages; None for any other.
 

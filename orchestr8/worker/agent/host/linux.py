@@ -13,13 +13,14 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
 
 import trio
 
-from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
@@ -37,7 +38,8 @@ T = TypeVar("T")
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "ppc64le": "ppc64le"}
 _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
-    PROXY_IMAGE: own_images.proxy_image,
+    HAPROXY_IMAGE: partial(own_images.proxy_image, program=own_images.HAPROXY),
+    CADDY_IMAGE: partial(own_images.proxy_image, program=own_images.CADDY),
     own_images.EXAMPLE_IMAGE: own_images.example_image,
 }
 _THREADS = 4
@@ -76,6 +78,9 @@ class LinuxHost:
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
         return await self._thread(find_devices, patterns)
 
+    async def has_haproxy(self) -> bool:
+        return await self._thread(shutil.which, own_images.HAPROXY) is not None
+
     async def own_image(self, reference: str) -> bytes | None:
         make = _OWN_IMAGES.get(reference)
         if make is None:
@@ -85,7 +90,7 @@ class LinuxHost:
         except (OSError, subprocess.SubprocessError) as error:
             raise VolumeFailed(f"{reference} cannot be made of this node's files: {error}") from error
         if made is None:
-            raise VolumeFailed("install the Debian package caddy on this node: the ingress proxy is made of it")
+            raise VolumeFailed("install the Debian package haproxy on this node: the ingress proxy is made of it")
         return made
 
     async def load(self, name: str) -> bytes | None:

@@ -1,8 +1,9 @@
 """Makes images of this host's own files, so that the ingress proxy and the example need no registry. Blocking.
 
-The proxy's image holds the program of the Debian package ``caddy``, the libraries that it is linked to, and the
-authorities that the host trusts. The image of the example that `orchestr8 example` prints is made of the Python that
-runs this worker: a web server that says who answers, a shell, and a few programs to look around with.
+The proxy's image holds the program of the Debian package ``haproxy`` (or ``caddy``), the few programs that its
+supervisor needs, the libraries that they are linked to, and the authorities that the host trusts. The image of the
+example that `orchestr8 example` prints is made of the Python that runs this worker: a web server that says who answers,
+a shell, and a few programs to look around with.
 
 An archive is what ``podman load`` takes, and the same whenever the files are the same. Source: the docker-archive
 format, OCI image specification 1.0 (configuration).
@@ -29,8 +30,9 @@ _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 _LINKER_SECONDS = 10
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
-_PROXY_FOLDERS = ("config", "data", "run/caddy", "tmp", "etc")
-PROXY_PROGRAM = "/usr/bin/caddy"
+_PROXY_FOLDERS = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc")
+CADDY, HAPROXY = "/usr/bin/caddy", "/usr/sbin/haproxy"
+_SUPERVISOR_TOOLS = ("bash", "cp", "gzip", "mkdir", "mkfifo", "mv", "rm", "sync", "tar")
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
 _PYTHON_SECONDS = 30
 _TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname", "readlink")
@@ -132,14 +134,16 @@ def _plain(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member
 
 
-def proxy_image(reference: str, program: str = PROXY_PROGRAM) -> bytes | None:
-    """Make the image of the ingress proxy; None when the package is not installed. Raises OSError and
+def proxy_image(reference: str, program: str) -> bytes | None:
+    """Make the image of a proxy; None when the package is not installed. Raises OSError and
     subprocess.SubprocessError."""
     if shutil.which(program) is None:
         return None
+    tools = [Path(shutil.which(name, path="/bin:/usr/bin") or f"/bin/{name}") for name in _SUPERVISOR_TOOLS]
+    programs = [Path(program), *(tools if program == HAPROXY else ())]
     authorities = [_AUTHORITIES] if _AUTHORITIES.exists() else []
-    files = [Path(program), *linked_libraries(program), *authorities]
-    configuration = {"Entrypoint": [program], "Env": ["PATH=/usr/bin"]}
+    files = [*programs, *(library for each in programs for library in linked_libraries(each)), *authorities]
+    configuration = {"Entrypoint": [program], "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]}
     return image_archive(reference, configuration, files, folders=_PROXY_FOLDERS)
 
 

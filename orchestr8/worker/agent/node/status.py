@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.api import codec
 from orchestr8.api.cluster.image_settings import NewestImage
+from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE
 from orchestr8.api.cluster.node import (
     ContainerImage,
     DaemonEndpoint,
@@ -125,6 +126,7 @@ class NodeStatusManager:
             self._answers = False
             get_logger().warning("the runtime is silent", why=str(error) or f"no answer in {look_seconds:.0f} s")
         await self._devices.refresh(context.host)
+        has_haproxy = await context.host.has_haproxy()
         silent = context.clock.monotonic_seconds() - self._answered_at > SILENT_SECONDS
         self._status = node_status(
             context.settings,
@@ -139,6 +141,7 @@ class NodeStatusManager:
             runtime_version=self._runtime_version,
             runtime_problem="podman does not answer" if silent else "",
             stopping=self._stopping,
+            has_haproxy=has_haproxy,
             before=self._status,
             now=context.clock.now(),
         )
@@ -176,6 +179,7 @@ def node_status(
     runtime_version: str,
     runtime_problem: str,
     stopping: bool = False,
+    has_haproxy: bool = False,
     before: NodeStatus,
     now: dt.datetime,
 ) -> NodeStatus:
@@ -197,7 +201,7 @@ def node_status(
             _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
         ),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
-        declared_features=(CLAIMS_FEATURE,),
+        declared_features=(CLAIMS_FEATURE, HAPROXY_FEATURE) if has_haproxy else (CLAIMS_FEATURE,),
         devices=dict(devices),
         newest_images=newest,
         overlay=network.overlay,

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 
 import msgspec
 
-from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
 from orchestr8.api.cluster.security_settings import ContainerDefaults
 from orchestr8.api.pods.pod import AppArmorProfile, Capabilities, Container, Pod, SeccompProfile, SecurityContext
 from orchestr8.worker.agent.environment import ConfigMissing
@@ -43,7 +43,7 @@ def rights(pod: Pod, container: Container, *, image_user: str, ground: NodeSecur
     seccomp = security.seccomp_profile or (shared.seccomp_profile if shared is not None else None)
     app_armor = security.app_armor_profile or (shared.app_armor_profile if shared is not None else None)
     # The ingress proxy faces the Internet, and a profile in its template would replace every running one.
-    filtered = ground.defaults.seccomp_default or container.image == PROXY_IMAGE
+    filtered = ground.defaults.seccomp_default or container.image in (HAPROXY_IMAGE, CADDY_IMAGE)
     return ContainerSecurity(
         user=user,
         groups=_groups(pod),

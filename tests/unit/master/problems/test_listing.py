@@ -13,7 +13,7 @@ from orchestr8.api import codec
 from orchestr8.api.meta import Object
 from orchestr8.doctor.host_checks import no_forwarding
 from orchestr8.exposition import Exposition
-from orchestr8.master.controllers.ingress import controller
+from orchestr8.master.controllers.proxy import secret
 from orchestr8.master.metrics.endpoint import write_problems
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.pki import ca, certificates
@@ -134,7 +134,7 @@ def test_what_has_passed_or_is_as_it_should_be_is_none(objects: list[Object]) ->
 def test_ingresses_that_do_not_fit_into_the_proxies_configuration_are_told(monkeypatch: pytest.MonkeyPatch) -> None:
     switched_on = made("ClusterSettings", "cluster", spec={"ingress": {"enabled": True}})
     assert lines(switched_on) == []
-    monkeypatch.setattr(controller, "CONFIG_BYTES_MAX", 100)
+    monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", 100)
     (found,) = lines(switched_on)
     assert "100 can be told to nodes: changes are not served any more" in found
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.cluster.ingress_settings import PROXY_IMAGE
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.security_settings import ContainerDefaults, SecuritySettings, container_defaults
 from orchestr8.api.pods.pod import (
@@ -129,7 +129,7 @@ def given(
 def test_what_is_not_said_is_as_in_kubernetes() -> None:
     assert given() == ContainerSecurity(capabilities_add=BEYOND_PODMAN, seccomp="unconfined")
     assert given(SecurityContext(allow_privilege_escalation=False)).no_new_privileges
-    assert given(image=PROXY_IMAGE).seccomp == "", "our own proxy keeps its filter"
+    assert given(image=HAPROXY_IMAGE).seccomp == "", "our own proxy keeps its filter"
 
 
 def test_hardened_defaults_decide_for_confinement() -> None:

@@ -61,8 +61,8 @@ def settings(**ingress: Any) -> dict[str, Any]:
     }
 
 
-def node(name: str, ip: str, **labels: str) -> dict[str, Any]:
-    status = {"addresses": [{"type": "InternalIP", "address": ip}]}
+def node(name: str, ip: str, *, haproxy: bool = True, **labels: str) -> dict[str, Any]:
+    status = {"addresses": [{"type": "InternalIP", "address": ip}], "declaredFeatures": ["HAProxy"] * haproxy}
     return {"kind": "Node", "metadata": {"name": name, "labels": labels}, "status": status}
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from typing import Any
 
@@ -14,7 +15,9 @@ from orchestr8.api.network.ingress import Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.ingress import controller
-from orchestr8.master.controllers.ingress.proxy_pods import proxy_pod
+from orchestr8.master.controllers.ingress.caddy import caddy_pod
+from orchestr8.master.controllers.proxy.pods import haproxy_pod, node_proxies
+from orchestr8.master.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
 from tests.unit.master.controllers.ingress.objects import NOW, ingress, node, service, settings, view_of
@@ -28,8 +31,8 @@ def plan(*objects: dict[str, Any]) -> Plan:
     return controller.decide(view_of(*objects), Key("Ingress", "", ""), Moment(NOW, 0.0))
 
 
-def running(name: str, *, ready: bool = True, **changed: Any) -> dict[str, Any]:
-    pod: dict[str, Any] = codec.to_builtins(proxy_pod(name, IngressSettings(**changed)))
+def running(name: str, *, ready: bool = True, make: Any = haproxy_pod, **changed: Any) -> dict[str, Any]:
+    pod: dict[str, Any] = codec.to_builtins(make(node_proxies(IngressSettings(**changed)), name))
     pod["metadata"]["uid"] = f"uid-{name}"
     condition = {"type": "Ready", "status": "True" if ready else "False"}
     return {**pod, "status": {"phase": "Running", "conditions": [condition]}}
@@ -53,7 +56,7 @@ def test_switched_on_there_is_a_class_a_configuration_and_a_proxy_on_every_node(
     assert own.spec.controller == "orchestr8.io/ingress"
     assert own.metadata.annotations == {"ingressclass.kubernetes.io/is-default-class": "true"}
     (config,) = created(made, Secret)
-    assert "10.96.0.1:80" in config.data["caddy.json"].decode() and json.loads(config.data["caddy.json"])
+    assert b"10.96.0.1:80" in gzip.decompress(config.data["routes.tar.gz"])
     pods = created(made, Pod)
     assert [(pod.metadata.name, pod.spec.node_name, pod.spec.host_network) for pod in pods] == [
         ("ingress-w1", "w1", True),
@@ -107,7 +110,7 @@ def test_a_change_of_the_rules_is_one_update_of_the_configuration_and_problems_a
     changed = ingress("web", ("h.com", "Prefix", "/", "gone:80"))
     made = plan(settings(), changed, running("w1"), running("w2"), *NODES, *objects)
     (config,) = [write.obj for write in made.writes if isinstance(write, Update)]
-    assert isinstance(config, Secret) and b"10.96.0.1" not in config.data["caddy.json"]
+    assert isinstance(config, Secret) and b"10.96.0.1" not in gzip.decompress(config.data["routes.tar.gz"])
     assert [note.message for note in made.events] == ["there is no service shop/gone"]
 
 
@@ -115,6 +118,48 @@ def test_switched_off_again_everything_goes_but_the_ingresses() -> None:
     first = plan(settings(), WEB, A, running("w1"), running("w2"), *NODES)
     there = [codec.to_builtins(write.obj) for write in first.writes]
     made = plan(*there, A, running("w1"), running("w2"), *NODES)
-    assert sorted(removed(made)) == ["ingress-w1", "ingress-w2", "orchestr8-ingress"]
+    assert sorted(removed(made)) == ["ingress-w1", "ingress-w2", "orchestr8-ingress-haproxy"]
     (status,) = [write.obj for write in made.writes if isinstance(write, UpdateStatus)]
     assert msgspec.to_builtins(status.status) == {"loadBalancer": {}}
+
+
+def test_a_complaint_is_told_once_and_also_when_the_configuration_stays_the_same() -> None:
+    there = [settings(), A, running("w1"), running("w2"), *NODES]
+    snippet = {"nginx.ingress.kubernetes.io/server-snippet": "return 404;"}
+    annotated = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=snippet)
+    (before,) = created(plan(*there, WEB), Secret)
+    made = plan(*there, annotated, codec.to_builtins(before))
+    assert [(each.reason, "server-snippet" in each.message) for each in made.events] == [("AnnotationIgnored", True)]
+    (after,) = [write.obj for write in made.writes if isinstance(write, Update)]
+    assert after.data["version"] == before.data["version"], "no reload"
+    assert plan(*there, annotated, codec.to_builtins(after)).events == ()
+
+
+def test_a_node_without_haproxy_keeps_its_caddy_until_it_has_the_package_and_status_says_so() -> None:
+    old = [running(name, make=caddy_pod) for name in ("w1", "w2")]
+    assert old[0]["metadata"]["annotations"] == {"orchestr8.io/ingress-template": "527b9e68ad0e"}, "as it always was"
+    lacking = [node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2")]
+    made = plan(settings(), WEB, A, *old, *lacking)
+    (for_caddy,) = [each for each in created(made, Secret) if each.metadata.name == "orchestr8-ingress"]
+    assert "10.96.0.1:80" in for_caddy.data["caddy.json"].decode() and json.loads(for_caddy.data["caddy.json"])
+    assert (removed(made), created(made, Pod)) == ([], [])
+    problems = state_problems(view_of(settings(), NODES[0], lacking[1]), NOW)
+    told = [(each.hurts, each.remedy) for each in problems if each.reason == "HAProxyMissing"]
+    assert told == [("node w2", "apt install haproxy")]
+
+    assert removed(plan(settings(), *old, lacking[0], NODES[1])) == ["ingress-w2"]
+    made = plan(settings(), old[1], *NODES)
+    assert ([pod.spec.containers[0].name for pod in created(made, Pod)], removed(made)) == (["haproxy"], [])
+    done = plan(settings(), running("w1"), running("w2"), *NODES, codec.to_builtins(for_caddy))
+    assert removed(done) == ["orchestr8-ingress"]
+
+
+def test_caddy_does_not_serve_to_all_what_other_nodes_guard() -> None:
+    guard = {"nginx.ingress.kubernetes.io/whitelist-source-range": "10.0.0.0/8"}
+    guarded = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=guard)
+
+    def is_dialled(*nodes: dict[str, Any]) -> bool:
+        return b"10.96.0.1" in created(plan(settings(), guarded, A, *nodes), Secret)[1].data["caddy.json"]
+
+    lacking = node("w3", "10.0.0.3", haproxy=False)
+    assert is_dialled(lacking) and not is_dialled(lacking, *NODES)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import base64
+import functools
+import ipaddress
 import json
 import socket
 import ssl
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -17,9 +19,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from orchestr8.api.cluster.ingress_settings import AcmeSettings, IngressSettings
+from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.master.acme import certificate_orders
 from orchestr8.master.controllers.ingress import caddy, routing
+from orchestr8.master.controllers.routes.backends import routes_of
 from orchestr8.master.problems.cluster import cluster_problems
 from orchestr8.pki import certificates
 from orchestr8.store.view import View
@@ -35,6 +38,7 @@ from tests.unit.master.controllers.ingress.objects import (
     settings,
     view_of,
 )
+from tests.unit.master.controllers.proxy import routes
 
 
 def of(namespace: str, made: dict[str, Any]) -> dict[str, Any]:
@@ -44,6 +48,11 @@ def of(namespace: str, made: dict[str, Any]) -> dict[str, Any]:
 def site(namespace: str, host: str, secret: str = "", *, minute: int = 0, tls_host: str = "") -> dict[str, Any]:
     tls = {"tls": [{"hosts": [tls_host or host], "secretName": secret}]} if secret else {}
     return of(namespace, ingress(f"web-{minute}", (host, "Prefix", "/", "a:80"), minute=minute, **tls))
+
+
+def plain_host(view: View, host: str) -> Any:
+    listeners = routing.ingress_routes(view).listeners
+    return next(each for each in listeners if (each.protocol, each.host.name) == ("HTTP", host)).virtual_hosts[0]
 
 
 def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, Any]:
@@ -56,17 +65,24 @@ def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, A
     return {"kind": "Secret", "metadata": meta, "type": "kubernetes.io/tls", "data": data}
 
 
+@pytest.fixture(params=["haproxy", "caddy"])
+def served(request, serve, tmp_path):
+    if request.param == "caddy":
+        return functools.partial(by_caddy, folder=tmp_path)
+    return lambda view: nullcontext(functools.partial(routes.shown, serve(view)))
+
+
 @contextmanager
-def served(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
+def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
     """Run the real proxy on this host's loopback.
 
     Yield a function that returns the name in the certificate that a host shows, or "" if it shows none.
     """
     ports = free_port(), free_port()
-    config = caddy.config(routing.ingress_routes(view), IngressSettings(http_port=ports[0], https_port=ports[1]), {})
+    config = caddy.config(view, beside_haproxy=False)
     config["admin"] = {"disabled": True}
-    for each in config["apps"]["http"]["servers"].values():
-        each["listen"] = [f"127.0.0.1{each['listen'][0]}"]
+    for each, port in zip(config["apps"]["http"]["servers"].values(), ports, strict=True):
+        each["listen"] = [f"127.0.0.1:{port}"]
     (folder / "caddy.json").write_text(json.dumps(config))
     command = ["/usr/bin/caddy", "run", "--config", str(folder / "caddy.json")]
     environment = {"HOME": str(folder), "XDG_DATA_HOME": str(folder)}
@@ -95,7 +111,7 @@ def served(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             proxy.terminate()
 
 
-def test_a_host_shows_certificates_of_its_own_namespace_alone(tmp_path: Path) -> None:
+def test_a_host_shows_certificates_of_its_own_namespace_alone(served) -> None:
     view = view_of(
         site("shop", "shop.example.com", "z-shop"),
         site("shop", "plain.example.com", minute=1),
@@ -105,7 +121,7 @@ def test_a_host_shows_certificates_of_its_own_namespace_alone(tmp_path: Path) ->
         pair("shop", "z-shop", "shop.example.com"),
         pair("thief", "a-all", "shop.example.com", "plain.example.com", "thief.example.com", "bare.example.com"),
     )
-    with served(view, tmp_path) as shown:
+    with served(view) as shown:
         assert shown("shop.example.com") == "system:master:z-shop"
         assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only one, though for another name"
         assert shown("thief.example.com") == "system:master:a-all"
@@ -123,18 +139,18 @@ KEYS = {
 }
 
 
-def test_the_proxy_reads_every_key_that_we_let_through(tmp_path: Path) -> None:
+def test_the_proxy_reads_every_key_that_we_let_through(served) -> None:
     sites = [site("shop", f"{number}.com", f"key-{number}", minute=number) for number in range(len(KEYS))]
     secrets = [pair("shop", f"key-{number}", f"{number}.com", key=make()) for number, make in enumerate(KEYS.values())]
     view = view_of(*sites, *secrets)
-    with served(view, tmp_path) as shown:
+    with served(view) as shown:
         assert [shown(f"{number}.com") for number in range(len(KEYS))] == [
             f"system:master:key-{number}" for number in range(len(KEYS))
         ]
 
 
 @pytest.mark.parametrize("curve", [ec.SECP256K1, ec.BrainpoolP256R1, ec.SECP224R1])
-def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(tmp_path: Path, curve: Any) -> None:
+def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(served, curve: Any) -> None:
     view = view_of(
         settings(),
         service("a", "10.96.0.1"),
@@ -146,7 +162,7 @@ def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(tmp_path: Path
     )
     (problem,) = cluster_problems(view, NOW)
     assert problem.hurts == "ingress bad/web-0" and "which browsers do not take" in problem.cause
-    with served(view, tmp_path) as shown:
+    with served(view) as shown:
         assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
 
 
@@ -162,9 +178,10 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
         "more", ("h.com", "Prefix", "/more", "a:80"), minute=1, annotations=redirect,
         tls=[{"hosts": ["i.com"]}], defaultBackend=backend("a:80"),
     )  # fmt: skip
-    routes = routing.ingress_routes(view_of(site("shop", "h.com"), of("thief", foreign)))
-    (h,) = (each for each in routes.virtual_hosts if each.host == "h.com")
-    assert (h.redirect, h.default) == (False, None)
+    nobodys = of("other", ingress("rest", minute=2, defaultBackend=backend("gone:80")))
+    h = plain_host(view_of(site("shop", "h.com"), of("thief", foreign), nobodys), "h.com")
+    assert [rule.redirect for rule in h.rules] == [None, None]
+    assert h.default.backends[0].problem == "there is no service other/gone"
 
 
 @pytest.mark.parametrize(
@@ -172,7 +189,7 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
     [
         ("api.partner.com", [], ()),
         ("api.partner.com", ["api.partner.com"], ("api.partner.com:80",)),
-        ("API.partner.com.", ["*.partner.com"], ("API.partner.com.:80",)),
+        ("API.partner.com.", ["*.partner.com"], ("api.partner.com:80",)),
         ("a.api.partner.com", ["*.partner.com"], ()),
         ("localhost", ["localhost"], ()),
         ("my.localhost", ["my.localhost"], ()),
@@ -197,12 +214,30 @@ def test_a_name_outside_is_a_backend_only_where_the_cluster_allows_it(
     view = view_of(
         settings(externalNames=allowed), node("w1", "10.0.0.1"), masters, of("shop", outside), site("shop", "h.com")
     )
-    (h,) = routing.ingress_routes(view).virtual_hosts
-    assert h.paths[0].upstream.dials == dialled
+    (found,) = plain_host(view, "h.com").rules[0].backends
+    assert not found.addresses and (("{}:{}".format(*found.external),) if found.external else ()) == dialled
     assert bool(routing.ingress_routes(view).problems) == (not dialled)
+
+
+def test_no_name_may_come_to_lead_to_a_host_of_the_cluster_or_to_what_only_a_host_reaches() -> None:
+    masters = {"kind": "EndpointSlice", "metadata": {"namespace": "default", "name": "kubernetes"}}
+    masters |= {"addressType": "IPv4", "endpoints": [{"addresses": ["10.0.0.9"]}]}
+    view = view_of(node("w1", "10.0.0.1"), masters, of("default", service("kubernetes", "10.96.0.1")))
+    networks = [ipaddress.ip_network(each) for each in routes_of(view, ()).forbidden]
+    refused = ["10.0.0.1", "10.0.0.9", "10.96.0.1", "127.0.0.2", "0.0.0.0", "169.254.1.1", "::1", "::", "fe80::1"]
+    asked = [*refused, "10.0.0.2", "192.0.2.1", "2001:db8::1"]
+    assert [each for each in asked if any(ipaddress.ip_address(each) in network for network in networks)] == refused
+
+
+def test_a_certificate_too_weak_for_openssl_costs_only_its_own_site(serve) -> None:
+    weak = pair("bad", "odd", "bad.com", key=rsa.generate_private_key(65537, 1024))
+    sites = site("bad", "bad.com", "odd"), site("shop", "shop.com", "good", minute=1)
+    view = view_of(*sites, weak, pair("shop", "good", "shop.com"))
+    assert "for RSA with 1024 bits: use 2048 or more" in routing.ingress_routes(view).problems["bad/web-0"][-1]
+    assert [routes.shown(serve(view), host) for host in ("shop.com", "bad.com")] == ["system:master:good", ""]
 
 
 def test_nothing_that_users_write_is_a_placeholder_of_the_proxy() -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/{env.HOME}", "a:{env.HOME}"), defaultBackend=backend("x:{y}")))
-    config = json.dumps(caddy.config(routing.ingress_routes(view), IngressSettings(), {}))
+    config = json.dumps(caddy.config(view, beside_haproxy=False))
     assert "{env.HOME}" not in config and "{y}" not in config

@@ -1,4 +1,4 @@
-"""Test what a set of Ingresses asks for, and how Caddy is told."""
+"""Test what a set of Ingresses asks for, of real HAProxy and of Caddy's configuration."""
 
 from __future__ import annotations
 
@@ -8,20 +8,30 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.master.controllers.ingress import caddy, routing
-from orchestr8.master.controllers.ingress.routing import Upstream
 from orchestr8.pki import ca
 from orchestr8.store.view import View
-from tests.unit.master.controllers.ingress.objects import ingress, service, tls, view_of
+from tests.unit.master.controllers.ingress.objects import ingress, service, settings, tls, view_of
+from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS
 
 A = service("a", "10.96.0.1")
 B = service("b", "10.96.0.2", ("web", 8080), ("admin", 9000))
 
 
-def dialled(view: View, host: str, path: str) -> str:
+@pytest.fixture(params=["haproxy", "caddy"])
+def dialled(request, serve):
+    """Return a function that tells where a request is sent, or the status if the proxy answers itself."""
+
+    def by_haproxy(view: View, host: str, path: str) -> str:
+        answer = serve(view).ask(HTTP, host, path)
+        return answer.backend or str(answer.status)
+
+    return by_haproxy if request.param == "haproxy" else _by_caddy
+
+
+def _by_caddy(view: View, host: str, path: str) -> str:
     """Return where the configuration, read as Caddy reads it, sends a request, or a status if Caddy answers itself."""
-    config = caddy.config(routing.ingress_routes(view), IngressSettings(enabled=True), {})
+    config = caddy.config(view, beside_haproxy=False)
     return _first(config["apps"]["http"]["servers"]["http"]["routes"], host, path)
 
 
@@ -68,7 +78,7 @@ TRUTH = [
 
 
 @pytest.mark.parametrize(("kind", "path", "asked", "matches"), TRUTH)
-def test_the_truth_table_of_paths(kind: str, path: str, asked: str, matches: bool) -> None:
+def test_the_truth_table_of_paths(dialled, kind: str, path: str, asked: str, matches: bool) -> None:
     view = view_of(ingress("web", ("h.example.com", kind, path, "a:80")), A)
     assert dialled(view, "h.example.com", asked) == ("10.96.0.1:80" if matches else "404")
 
@@ -83,12 +93,12 @@ def test_the_truth_table_of_paths(kind: str, path: str, asked: str, matches: boo
         ("", "anything", True),
     ],
 )
-def test_the_truth_table_of_hosts(rule: str, asked: str, matches: bool) -> None:
+def test_the_truth_table_of_hosts(dialled, rule: str, asked: str, matches: bool) -> None:
     view = view_of(ingress("web", (rule, "Prefix", "/", "a:80")), A)
     assert dialled(view, asked, "/") == ("10.96.0.1:80" if matches else "404")
 
 
-def test_the_most_specific_host_and_path_win_and_exact_before_prefix() -> None:
+def test_the_most_specific_host_and_path_win_and_exact_before_prefix(dialled) -> None:
     view = view_of(
         ingress("any", ("", "Prefix", "/", "a:80")),
         ingress("wild", ("*.x.com", "Prefix", "/", "a:80")),
@@ -103,14 +113,14 @@ def test_the_most_specific_host_and_path_win_and_exact_before_prefix() -> None:
     assert dialled(view, "w.x.com", "/nothing") == "404"
 
 
-def test_the_default_backend_gets_what_no_rule_matches() -> None:
+def test_the_default_backend_gets_what_no_rule_matches(dialled) -> None:
     default = {"service": {"name": "b", "port": {"name": "admin"}}}
     view = view_of(ingress("web", ("h.com", "Exact", "/a", "a:80")), ingress("rest", defaultBackend=default), A, B)
     assert dialled(view, "h.com", "/b") == "10.96.0.2:9000"
     assert dialled(view, "other.com", "/") == "10.96.0.2:9000"
 
 
-def test_of_two_that_claim_the_same_the_older_one_has_it_and_the_other_is_told() -> None:
+def test_of_two_that_claim_the_same_the_older_one_has_it_and_the_other_is_told(dialled) -> None:
     view = view_of(
         ingress("old", ("h.com", "Prefix", "/", "a:80")),
         ingress("new", ("h.com", "Prefix", "/", "b:web"), minute=1),
@@ -136,14 +146,14 @@ def test_an_ingress_of_another_class_is_not_served() -> None:
     assert [each.metadata.name for each in routing.served_ingresses(view)] == ["ours"]
 
 
-def test_a_service_that_is_missing_answers_503_and_says_why() -> None:
+def test_a_service_that_is_missing_answers_503_and_says_why(dialled) -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/", "none:80"), ("h.com", "Prefix", "/b", "b:none")), B)
     assert dialled(view, "h.com", "/") == "503" == dialled(view, "h.com", "/b")
     problems = routing.ingress_routes(view).problems["shop/web"]
     assert problems == ("there is no service shop/none", "service shop/b has no port none")
 
 
-def test_a_service_without_an_address_is_its_ready_endpoints() -> None:
+def test_a_service_without_an_address_is_its_ready_endpoints(dialled) -> None:
     slice_ = {
         "kind": "EndpointSlice",
         "metadata": {"name": "a-1", "namespace": "shop", "labels": {"kubernetes.io/service-name": "a"}},
@@ -160,11 +170,14 @@ def test_a_service_without_an_address_is_its_ready_endpoints() -> None:
 
 def test_what_a_port_speaks_is_told_to_the_proxy() -> None:
     def transport(**more: Any) -> Any:
-        return caddy._proxy(Upstream(dials=("10.96.0.1:80",), **more)).get("transport")
+        spoken = service("a", "10.96.0.1", ports=[{"port": 80, **more}])
+        view = view_of(ingress("web", ("h.com", "Prefix", "/", "a:80")), spoken)
+        site = caddy.config(view, beside_haproxy=False)["apps"]["http"]["servers"]["http"]["routes"][0]
+        return site["handle"][0]["routes"][0]["handle"][0].get("transport")
 
     assert transport() is None
-    assert transport(secure=True)["tls"] == {"insecure_skip_verify": True}
-    assert transport(clear_http2=True)["versions"] == ["h2c", "2"]
+    assert transport(appProtocol="https")["tls"] == {"insecure_skip_verify": True}
+    assert transport(appProtocol="kubernetes.io/h2c")["versions"] == ["h2c", "2"]
 
 
 def test_certificates_come_from_secrets_and_missing_ones_are_told() -> None:
@@ -173,9 +186,10 @@ def test_certificates_come_from_secrets_and_missing_ones_are_told() -> None:
         ingress("other", ("i.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["i.com"], "secretName": "lack"}]),
         tls("have"),
         A,
+        settings(httpsPort=8443),
     )
     wanted = routing.ingress_routes(view)
-    config = caddy.config(wanted, IngressSettings(https_port=8443), {})
+    config = caddy.config(view, beside_haproxy=False)
     (pair,) = config["apps"]["tls"]["certificates"]["load_pem"]
     assert "BEGIN CERTIFICATE" in pair["certificate"] and "PRIVATE KEY" in pair["key"]
     assert config["apps"]["http"]["servers"]["https"]["listen"] == [":8443"]
@@ -191,7 +205,8 @@ def test_a_certificate_may_have_any_bytes_between_its_blocks() -> None:
     assert "BEGIN CERTIFICATE" in certificate.chain
 
 
-def test_challenges_come_before_everything_and_a_redirect_before_the_rules() -> None:
+def test_challenges_come_before_everything_and_a_redirect_before_the_rules(serve) -> None:
+    challenges = {"namespace": "kube-system", "name": "orchestr8-ingress-challenges"}
     view = view_of(
         ingress(
             "web",
@@ -201,14 +216,27 @@ def test_challenges_come_before_everything_and_a_redirect_before_the_rules() -> 
         ),
         tls("have"),
         A,
+        {"kind": "ConfigMap", "metadata": challenges, "data": {"TOKEN": "TOKEN.thumb"}},
     )
-    config = caddy.config(routing.ingress_routes(view), IngressSettings(), {"TOKEN": "TOKEN.thumb"})
+    config = caddy.config(view, beside_haproxy=False)
     servers = config["apps"]["http"]["servers"]
     first, second = servers["http"]["routes"][:2]
     assert first["match"] == [{"path": ["/.well-known/acme-challenge/TOKEN"]}]
     assert first["handle"][0]["body"] == "TOKEN.thumb"
-    assert second["handle"][0]["headers"]["Location"] == ["https://{http.request.host}{http.request.uri}"]
-    assert len(servers["https"]["routes"]) == len(servers["http"]["routes"]) - 2
+    assert second["handle"][0]["routes"][0]["handle"][0]["headers"]["Location"] == [
+        "https://{http.request.host}{http.request.uri}"
+    ]
+    assert _first(servers["https"]["routes"], "h.com", "/") == "10.96.0.1:80"
+    moved = serve(view).ask(HTTP, "h.com", "/any?q")
+    assert (moved.status, moved.headers["location"]) == (308, "https://h.com/any?q")
+    assert serve(view).ask(HTTPS, "h.com", tls=True).backend == "10.96.0.1:80"
+
+
+def test_a_host_that_is_named_only_for_its_certificate_is_served_by_the_rules_that_cover_it(dialled) -> None:
+    named = [{"hosts": ["h.com", "a.w.com"], "secretName": "have"}]
+    rules = ("", "Prefix", "/", "a:80"), ("*.w.com", "Prefix", "/", "b:web")
+    view = view_of(ingress("web", *rules, tls=named), tls("have"), A, B)
+    assert (dialled(view, "h.com", "/"), dialled(view, "a.w.com", "/")) == ("10.96.0.1:80", "10.96.0.2:8080")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,50 @@
+"""Turn one path of an Ingress, with the Ingress's annotations, into a rule of the model. Pure."""
+
+from __future__ import annotations
+
+import re
+
+from msgspec.structs import replace
+
+from orchestr8.api.network.ingress import IngressBackend
+from orchestr8.master.controllers.ingress.nginx import Annotated
+from orchestr8.master.controllers.routes.backends import service_backend
+from orchestr8.master.controllers.routes.model import Backend, BackendTls, Match, PathChange, Rule
+from orchestr8.store.view import View
+
+
+def path_match(path: str, *, exact: bool, regex: bool, among_regexes: bool) -> Match:
+    """Return the match for a path. ``among_regexes``: its host has expressions, which would come before any prefix."""
+    if exact:
+        return Match(path=path, path_type="Exact")
+    if regex:  # as nginx reads it: a beginning, in any case
+        return Match(path=f"(?i)(?:{path or '/'}).*", path_type="Regex")
+    if among_regexes:
+        return Match(path=f"{re.escape(path.rstrip('/'))}(?:/.*)?", path_type="Regex")
+    return Match(path=path.rstrip("/") or "/")
+
+
+def rule_of(view: View, namespace: str, target: IngressBackend, asked: Annotated, match: Match, path: str) -> Rule:
+    """Return the rule that sends what ``match`` takes of ``path`` to ``target``."""
+    if asked.closed:
+        return Rule(matches=(match,), backends=(Backend(problem=asked.closed),))
+    rewrite = None
+    if asked.rewrite_target not in ("", path):
+        has_groups = match.path_type == "Regex" and "$" in asked.rewrite_target
+        new = asked.rewrite_target if has_groups else re.sub(r"\$[1-9]", "", asked.rewrite_target)
+        rewrite = PathChange(kind="Regex" if has_groups else "Full", value="/" + new.removeprefix("/"))
+    return replace(
+        asked.rule, matches=(match,), backends=(_backend(view, namespace, target, asked),), rewrite_path=rewrite
+    )
+
+
+def _backend(view: View, namespace: str, target: IngressBackend, asked: Annotated) -> Backend:
+    service = target.service
+    if service is None or service.port is None:
+        return Backend(problem="only Services are served as backends")
+    port = service.port.name or service.port.number or 0
+    backend = service_backend(view, namespace, service.name, port, endpoints=asked.rule.session is not None)
+    if asked.protocol in ("", "AUTO_HTTP"):
+        return backend
+    tls = BackendTls(server_name=backend.external[0] if backend.external else "")
+    return replace(backend, http2=asked.protocol.startswith("GRPC"), tls=tls if asked.protocol.endswith("S") else None)
