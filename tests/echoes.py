@@ -149,7 +149,7 @@ class Echoes:
 
 
 def _websocket(peer, request) -> None:
-    server = wsproto.WSConnection(wsproto.SERVER)
+    server = wsproto.WSConnection(wsproto.ConnectionType.SERVER)
     server.initiate_upgrade_connection(list(request.headers), request.target)
     peer.sendall(server.send(wsproto.events.AcceptConnection()))
     while data := peer.recv(65536):

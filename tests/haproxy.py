@@ -77,16 +77,20 @@ class Proxy:
         said = self.offer(haproxy.configuration(routes))
         assert said.startswith("proxy: serves"), f"{said}\n{(self._run / 'errors').read_text()}"
 
-    def offer(self, files: Mapping[str, str]) -> str:
-        """Hand the files over as a node does, and return the supervisor's word about them."""
+    def hand_over(self, files: Mapping[str, str]) -> str:
+        """Put the files in place as a node does, and return their version."""
         main = files[haproxy.MAIN_FILE].replace("parse-resolv-conf", f"nameserver test {self.nameserver}")
         data = secret.packed({**files, haproxy.MAIN_FILE: main})
-        version = data[secret.VERSION_KEY].decode().strip()
-        start = 0 if version == self._version and self._supervisor else len(self.log)
-        self._version, before = version, self.pid if self._supervisor and self._pids else None
         for name in (secret.ARCHIVE_KEY, secret.VERSION_KEY):
             (self._config / "next").write_bytes(data[name])
             (self._config / "next").rename(self._config / name)
+        return data[secret.VERSION_KEY].decode().strip()
+
+    def offer(self, files: Mapping[str, str]) -> str:
+        """Hand the files over, and return the supervisor's word about them."""
+        known, before = len(self.log), self.pid if self._supervisor and self._pids else None
+        version = self.hand_over(files)
+        start, self._version = 0 if version == self._version and self._supervisor else known, version
         self._supervisor = self._supervisor or self._start()
 
         def said() -> list[str]:

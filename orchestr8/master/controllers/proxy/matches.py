@@ -54,7 +54,7 @@ def conditions(match: Match) -> list[str]:
     if match.method:
         found.append(f"method -- {quoting.token(match.method)}")
     found += [f"{quoting.fetch('req.fhdr', each.name)} {_compared(each)}" for each in match.headers]
-    found += [f"{quoting.fetch('url_param', each.name, ',&),url_dec(1)')} {_compared(each)}" for each in match.query]
+    found += [f"{quoting.fetch('url_param', each.name, '),url_dec(1)')} {_compared(each)}" for each in match.query]
     quoting.number(len(found), 1, 48)  # a line has 64 words
     return found
 

@@ -1,0 +1,151 @@
+"""Test what lives through changes, refusals and restarts, with real HAProxy under its supervisor."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import signal
+import socket
+import threading
+import time
+
+import pytest
+import websocket
+
+from orchestr8.master.controllers.proxy import haproxy
+from orchestr8.master.controllers.routes.model import Backend, Match, Routes, Rule
+from orchestr8.master.problems.proxies import last_verdict
+from tests.cluster.api import until
+from tests.haproxy import Http2Stream, running_proxy
+from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, certificate, listener, shown, to
+
+
+def routes(address, *more, name: str = "") -> Routes:
+    rules = (to(address), *more)
+    secure = [listener(*rules, port=HTTPS, protocol="HTTPS", certificates=(certificate(name),))] if name else []
+    return Routes(listeners=(listener(*rules), *secure))
+
+
+def open_websocket(proxy, port=HTTP):
+    return websocket.create_connection("ws://h.com/", socket=proxy.connect(port, "h.com", tls=port == HTTPS))
+
+
+def echoed(opened, text: str) -> str:
+    opened.send(text)
+    return opened.recv()
+
+
+def is_running(pid: int) -> bool:
+    try:
+        with open(f"/proc/{pid}/stat") as stat:
+            return stat.read().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False
+
+
+def test_what_is_open_lives_through_changes_of_routes_certificates_and_backends(proxy, echoes):
+    h2c = Backend(addresses=(echoes.start("grpc", http2=True),), http2=True)
+    proxy.serve(routes(echoes.start("v0"), Rule(matches=(Match(method="PUT"),), backends=(h2c,)), name="v0"))
+    first, sockets = proxy.pid, [open_websocket(proxy, port) for port in (HTTP, HTTPS)]
+    with proxy.connect(HTTP) as download, proxy.connect(HTTPS, "h.com", tls=True, http2=True) as peer:
+        call = Http2Stream(peer, "h.com", "/stream", "PUT", {"content-type": "application/grpc", "te": "trailers"})
+        download.sendall(b"POST /stream HTTP/1.1\r\nHost: h.com\r\nContent-Length: 8\r\n\r\n")
+        body = http.client.HTTPResponse(download)
+        for name in ("v1", "v2", "v3", "v4"):
+            download.sendall(name.encode())
+            body.begin()
+            assert body.read(2) == call.exchange(name.encode()) == name.encode()
+            proxy.serve(routes(echoes.start(name), name=name))
+            assert (proxy.ask(HTTP, "h.com").backend, shown(proxy, "h.com")) == (name, name)
+            assert [echoed(each, name) for each in sockets] == [name, name]
+        assert (call.finish().trailers, body.read()) == ({"grpc-status": "0"}, b"")
+        body.close()
+    for each in sockets:
+        each.shutdown()
+    until("the old process has ended with its last connection", lambda: is_running(first), holds=lambda it: not it)
+
+
+def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(proxy, echoes):
+    addresses, statuses, stop = [echoes.start("a"), echoes.start("b")], [], threading.Event()
+    proxy.serve(routes(addresses[0]))
+
+    def keep_asking(headers):
+        connection = http.client.HTTPConnection(proxy.address, HTTP, timeout=20)
+        while not stop.is_set():
+            try:
+                connection.request("POST", "/", b"x", headers)
+                with connection.getresponse() as answer:
+                    answer.read()
+                    statuses.append(answer.status)
+            except (OSError, http.client.HTTPException) as error:
+                statuses.append(repr(error))
+                connection.close()
+        connection.close()
+
+    clients = [threading.Thread(target=keep_asking, args=(each,)) for each in ({}, {}, {"Connection": "close"})]
+    for client in clients:
+        client.start()
+    try:
+        for number in range(1, 9):
+            proxy.serve(routes(addresses[number % 2]))
+            until("more requests", lambda known=len(statuses): len(statuses) - known, holds=lambda more: more > 20)  # noqa: B008
+    finally:
+        stop.set()
+        for client in clients:
+            client.join()
+    assert set(statuses) == {200}
+
+
+def test_old_processes_end_after_their_time_or_when_there_are_too_many(tmp_path, echoes, monkeypatch):
+    with running_proxy(tmp_path, OLD_PROCESSES_MAX="1") as proxy:
+        sockets = []
+        for name in ("a", "b", "c"):
+            proxy.serve(routes(echoes.start(name)))
+            sockets.append(open_websocket(proxy))
+        assert (sockets[0].sock.recv(1), echoed(sockets[1], "still")) == (b"", "still")
+        files = haproxy.configuration(routes(echoes.start("d")))
+        files[haproxy.MAIN_FILE] = files[haproxy.MAIN_FILE].replace("hard-stop-after 86400s", "hard-stop-after 50ms")
+        proxy.offer(files)
+        sockets.append(open_websocket(proxy))
+        proxy.serve(routes(echoes.start("e")))
+        assert sockets[3].sock.recv(1) == b""
+        for each in sockets:
+            each.shutdown()
+
+
+def test_after_a_reload_the_supervisor_rests_before_the_next(tmp_path, echoes):
+    with running_proxy(tmp_path, REST_SECONDS="3600") as proxy:
+        proxy.serve(routes(echoes.start("first")))
+        proxy.hand_over(haproxy.configuration(routes(echoes.start("second"))))
+        looked_until = time.monotonic() + 0.3  # thirty looks, were it not resting
+        while time.monotonic() < looked_until:
+            assert proxy.ask(HTTP, "h.com").backend == "first"
+
+
+def test_the_last_good_configuration_is_served_after_a_refusal_a_crash_and_a_restart(tmp_path, echoes):
+    broken = haproxy.configuration(routes(echoes.start("never")))
+    broken[haproxy.MAIN_FILE] += "  no-such-word\n"
+    with running_proxy(tmp_path) as proxy:
+        proxy.serve(routes(echoes.start("good")))
+        assert "unknown keyword" in last_verdict(proxy.offer(broken).encode()).refusal
+        assert proxy.ask(HTTP, "h.com").backend == "good"
+        os.kill(proxy.pid, signal.SIGKILL)
+        until("it is started again", lambda: proxy.log.partition("started again")[2], holds=lambda it: "refuses" in it)
+        assert proxy.ask(HTTP, "h.com").backend == "good"
+        proxy.kill()
+        with pytest.raises(ConnectionRefusedError):
+            proxy.ask(HTTP, "h.com")
+        assert "unknown keyword" in last_verdict(proxy.offer(broken).encode()).refusal
+        assert proxy.ask(HTTP, "h.com").backend == "good"
+        proxy.serve(routes(echoes.start("mended")))
+        assert (proxy.ask(HTTP, "h.com").backend, last_verdict(proxy.log.encode()).refusal) == ("mended", "")
+
+
+def test_a_port_that_is_taken_disturbs_no_other_and_is_served_once_it_is_free(tmp_path, echoes):
+    with running_proxy(tmp_path) as proxy:
+        proxy.serve(routes(echoes.start("old")))
+        with socket.create_server((proxy.address, HTTPS), reuse_port=True):
+            said = proxy.offer(haproxy.configuration(routes(echoes.start("new"), name="h.com")))
+            assert "Address already in use" in said and proxy.ask(HTTP, "h.com").backend == "old"
+        until("it has tried again", lambda: last_verdict(proxy.log.encode()).refusal, holds=lambda it: not it)
+        assert proxy.ask(HTTPS, "h.com", tls=True).backend == "new"

@@ -1,0 +1,133 @@
+"""Send hostile text through every field of the model into real HAProxy: it stays text, or costs only its own rule."""
+
+from __future__ import annotations
+
+import random
+from urllib.parse import quote, unquote
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from orchestr8.master.controllers.proxy.checks import rule_problem
+from orchestr8.master.controllers.routes import model as m
+from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, to
+from tests.unit.master.controllers.proxy.test_filters import SECRET_HASH
+
+PIECES = [
+    *"'\"\\#$%{}()[],;:&?*!|/ -.=aZ0é😀",
+    *("\n", "\r", "\t", "\0", "\x7f", "\u2028", "\ud800", "  ", "''", "\\'", "\\x0a", "\\1", "$1", "%%", "%0a", "%ci"),
+    *("${HOME}", '"$PATH"', "%[env(PATH)]", "{env.HOME}", " if TRUE", " }", "-f /etc/passwd", "\n  http-request deny"),
+]
+WHOLE = ["", "if", "unless", "-m", "--", "-i", "-f", "{", "}", "||", "!", "#", "'", ".if", "a" * 5000, "0.0.0.0"]
+EXPRESSION_PIECES = [
+    *"()[]{}|*+?^$.\\-:=,a1 '#",
+    *("(?", "(?:", "(?i)", "(?=", "(?<=", "(?P<a>", "(*", "[^", "[:", ":]", "[.", ".]", "[a-z]", "\\d", "\\w", "\\b"),
+    *("\\Q", "\\K", "\\1", "\\]", "\\\\", "{2}", "{9,1}", "{999}", "{1,}", "(a)", "[:a:]"),
+]
+
+
+def hostile(chance: random.Random) -> str:
+    if chance.random() < 0.15:
+        return chance.choice(WHOLE)
+    return chance.choice(["", "/"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))
+
+
+def full_rules(address) -> list[m.Rule]:
+    """Return rules in which every field for text is used. Their backends are never dialled."""
+    changes = m.HeaderChanges(set=(("a", "b"),), add=(("c", "d"),), remove=("e",))
+    values = (m.ValueMatch(name="a", value="b"), m.ValueMatch(name="c", value="d", regex=True))
+    tls = m.BackendTls(server_name="b.com", authorities=TRUST)
+    auth = m.BasicAuth(realm="r", users=(("ann", SECRET_HASH),))
+    full = m.Rule(
+        matches=(m.Match(path="/a", method="GET", headers=values, query=values), m.Match(path="/b", path_type="Exact")),
+        backends=(
+            m.Backend(addresses=(address,), tls=tls, request_headers=changes, response_headers=changes),
+            m.Backend(external=("out.example", 80)),
+        ),
+        request_headers=changes,
+        response_headers=changes,
+        rewrite_host="a.com",
+        rewrite_path=m.PathChange(kind="Prefix", value="/x"),
+        cors=m.Cors(origins=("https://a.com",), methods=("GET",), headers=("a",), expose=("b",)),
+        access=m.Access(allowed=("10.0.0.0/8",), denied=("10.0.0.1",), basic_auth=auth, requests_per_second=1),
+        session=m.Session(cookie="c", path="/p"),
+    )
+    redirect = m.Redirect(scheme="https", host="a.com", path=m.PathChange(kind="Full", value="/x"))
+    by_regex = m.Rule(matches=(m.Match(path="/(a)", path_type="Regex"),), backends=(m.Backend(addresses=(address,)),))
+    return [full, m.Rule(redirect=redirect), replace(by_regex, rewrite_path=m.PathChange(kind="Regex", value="/$1"))]
+
+
+def with_each_text(value, make):
+    """Yield ``value`` once for each text in it, with ``make()`` in that text's place."""
+    if isinstance(value, str):
+        yield make()
+    elif isinstance(value, tuple):
+        for index, item in enumerate(value):
+            yield from ((*value[:index], each, *value[index + 1 :]) for each in with_each_text(item, make))
+    elif isinstance(value, msgspec.Struct):
+        for name in value.__struct_fields__:
+            if name not in ("path_type", "kind"):  # ours
+                yield from (replace(value, **{name: each}) for each in with_each_text(getattr(value, name), make))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_text_in_any_field_makes_haproxy_refuse_or_touches_a_neighbour(proxy, echoes, seed):
+    chance, good, pair = random.Random(seed), echoes.start("good"), (certificate("good.com"),)
+    rules = [each for rule in full_rules(good) * 12 for each in with_each_text(rule, lambda: hostile(chance))]
+    assert 0.2 < sum(not rule_problem(rule) for rule in rules) / len(rules) < 0.8
+    listeners = [listener(rule, host=f"h{number}.com") for number, rule in enumerate(rules)]
+    for _ in range(30):
+        clients = m.ClientCertificates(authorities=hostile(chance))
+        secure = {"port": HTTPS, "protocol": chance.choice(["HTTPS", "TLS"]), "certificates": pair}
+        listeners.append(listener(chance.choice(rules), host=hostile(chance), client_certificates=clients, **secure))
+    listeners.append(listener(to(good), host="good.com"))
+    listeners.append(listener(to(good), host="good.com", port=HTTPS, protocol="HTTPS", certificates=pair))
+    challenges = tuple((hostile(chance), hostile(chance)) for _ in range(50))
+    proxy.serve(m.Routes(listeners=tuple(listeners), challenges=challenges))
+    assert proxy.ask(HTTP, "good.com").backend == proxy.ask(HTTPS, "good.com", trust=TRUST).backend == "good"
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes, seed):
+    chance, echo = random.Random(seed), echoes.start("echo")
+    rules = {}
+    for text in (*WHOLE, *PIECES, *(hostile(chance) for _ in range(200))):
+        text = text.strip(" ")  # as HTTP does
+        name = text if text.isascii() and not rule_problem(to(echo, session=m.Session(cookie=text))) else "x-name"
+        value = (m.ValueMatch(name=name, value=text),)
+        path = "/p" + quote(text.replace("/", ""), errors="replace")
+        rule = to(
+            echo,
+            matches=(m.Match(path=path, path_type="Exact", headers=value, query=(replace(value[0], name="q"),)),),
+            request_headers=m.HeaderChanges(set=(("x-text", text),)),
+            response_headers=m.HeaderChanges(add=((name, text),)),
+            rewrite_path=m.PathChange(kind="Full", value="/" + text.replace("%", "%25")),
+        )
+        if not rule_problem(rule):
+            rules[f"h{len(rules)}.com"] = (rule, name, text, path)
+    assert len(rules) > 120
+    proxy.serve(m.Routes(listeners=tuple(listener(rule, host=host) for host, (rule, *_) in rules.items())))
+    for host, (_, name, text, path) in rules.items():
+        answer = proxy.ask(HTTP, host, f"{path}?q={quote(text, safe='')}", headers={name: text})
+        assert answer.status == 200, text
+        new_path = unquote(answer.seen["path"].partition("?")[0])[1:]
+        arrived = (answer.seen["headers"]["x-text"], answer.headers[name.lower()], new_path)
+        assert arrived == (text, text, text)
+        assert proxy.ask(HTTP, host, f"{path}?q={quote(text, safe='')}", headers={name: f"{text}x"}).status == 404
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_every_expression_that_is_let_through_is_one_that_haproxy_takes(proxy, seed):
+    chance = random.Random(seed)
+    texts = {"".join(chance.choices(EXPRESSION_PIECES, k=chance.randint(1, 6))) for _ in range(12_000)}
+    rules = [m.Rule(matches=(m.Match(path=text, path_type="Regex"),)) for text in sorted(texts)]
+    taken = [rule for rule in rules if not rule_problem(rule)]
+    assert len(taken) > 500
+    proxy.serve(m.Routes(listeners=(listener(*taken),)))
+
+
+def test_an_expression_that_backtracks_without_end_just_does_not_match(proxy, echoes):
+    endless = to(echoes.start("never"), matches=(m.Match(path="/(a+)+(b|c)", path_type="Regex"),))
+    proxy.serve(m.Routes(listeners=(listener(endless),)))
+    assert [proxy.ask(HTTP, "h.com", path).status for path in ("/aab", "/" + "a" * 60 + "xb")] == [200, 404]
