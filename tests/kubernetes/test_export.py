@@ -57,6 +57,7 @@ async def cluster(nursery, tmp_path):
     async def serve(name, task_status):
         api, folder = HistoryApi(), tmp_path / name
         folder.mkdir()
+        api.write({"kind": "ClusterSettings", "metadata": {"name": "cluster", "uid": "u"}})
         async with kubectl_for(api, folder) as served:
             task_status.started((api, partial(typed, kubeconfig=served.kubeconfig())))
             await establish_definitions(api)
@@ -67,7 +68,7 @@ async def cluster(nursery, tmp_path):
 async def exported(cluster, file, namespace, options=""):
     api, cli = await cluster("source")
     await cli("apply -f -", stdin="".join(map(json.dumps, objects(namespace))))
-    await cli('patch clustersettings cluster --type merge -p {"spec":{"ingress":{"httpPort":8080}}}', code=0)
+    await cli('patch clustersettings cluster --type merge -p {"spec":{"ingress":{"httpPort":8080}}}')
     owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "u", "controller": True}
     api.write({"kind": "ConfigMap", "metadata": {"namespace": namespace, "name": "owned", "ownerReferences": [owner]}})
     api.write({"kind": "ConfigMap", "metadata": {"namespace": namespace, "name": "kube-root-ca.crt"}})
@@ -100,7 +101,7 @@ async def test_an_export_goes_into_another_cluster_and_comes_out_the_same(cluste
     assert "nothing changed" in await cli(f"import {file} --dry-run")
     assert api.store.revision == revision
 
-    assert "18 created, 1 configured, 0 unchanged" in await cli(f"import {file}")
+    assert "17 created, 2 configured, 0 unchanged" in await cli(f"import {file}")
     revision = api.store.revision
     crlf = "\ufeff" + text.replace("\n", "\r\n")
     assert (

@@ -1,0 +1,69 @@
+"""What changed is known on every master, outlives one of them, and can be brought back."""
+
+import json
+
+import yaml
+
+from orchestr8.api.kinds import by_name
+from orchestr8.api.portable import built_in_kind
+from orchestr8.client.resources import Resource
+from tests.cluster import manifests
+from tests.cluster.api import until
+
+
+def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead(cluster, space):
+    at = {host.name: cluster.api.at(host.ip) for host in cluster.masters}
+    victim = min(set(at) - {cluster.leader()})
+    timeline = f"/orchestr8/v1/history/timeline?namespace={space.name}&limit=1000"
+
+    def told():
+        return [f"{each['reason']}: {each['message']}" for each in cluster.api.get(timeline)["entries"]]
+
+    probe = {"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1}
+    failing = manifests.container("trap 'exit 7' TERM; sleep 1000 & wait", livenessProbe=probe)
+    space.create(
+        manifests.config_map("precious", recipe="42"), manifests.deployment("web", replicas=1, containers=[failing])
+    )
+    lines = until(
+        "the exit is on the timeline", told, holds=lambda lines: "exited with code 7" in str(lines), seconds=60
+    )
+    assert "Placed: placed on w" in str(lines) and "Unhealthy: Liveness probe failed" in str(lines)
+    assert "exited with code 7" in cluster.cli("timeline", "deploy/web", "-n", space.name)
+
+    exported = list(yaml.safe_load_all(cluster.cli("export", "-")))
+    own = [each["kind"] for each in exported if each["metadata"].get("namespace") == space.name]
+    assert own == ["ConfigMap", "Deployment"]
+    for each in exported:  # what the cluster makes for itself has no managers
+        if each["metadata"].get("namespace", "kube-system") == "kube-system" and built_in_kind(each):
+            kind = by_name(each["kind"])
+            resource = Resource(kind.group, kind.version, kind.plural, kind.kind, kind.namespaced)
+            live = cluster.api.get(resource.path("kube-system", each["metadata"]["name"]))
+            assert live["metadata"].get("managedFields"), each
+
+    at[victim].request("DELETE", f"/api/v1/namespaces/{space.name}")
+    audit = ("audit", f"namespace/{space.name}", "--verb", "delete", "-o", "json")
+    assert [each["master"] for each in json.loads(cluster.cli(*audit))["entries"]] == [victim]
+    cluster.kill(victim, "master")
+    survivor = at[min(set(at) - {victim})]
+    until(
+        "the namespace is gone",
+        lambda: [each["metadata"]["name"] for each in survivor.items("/api/v1/namespaces")],
+        holds=lambda names: space.name not in names,
+        seconds=60,
+    )
+    assert "configmap/precious brought back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
+    space.delete("Deployment", "web")
+    assert space.get("ConfigMap", "precious")["data"] == {"recipe": "42"}
+    problems = {each["name"]: each["problem"] for each in survivor.get("/orchestr8/v1/audit")["masters"]}
+    assert problems == {**dict.fromkeys(at, ""), victim: "it does not answer"}
+
+    cluster.start_master(victim)
+    cluster.wait_masters()
+    newest = survivor.get(timeline)["revision"]
+    first, *others = (api.get(f"{timeline}&before={newest}")["entries"] for api in at.values())
+    assert others == [first, first]
+    assert [(each["reason"], each["author"], each["message"]) for each in first if each["name"] == "precious"] == [
+        ("Created", "kubernetes-admin", ""),
+        ("Deleted", "kubernetes-admin", f"with namespace {space.name}"),
+        ("Created", "kubernetes-admin", ""),
+    ]

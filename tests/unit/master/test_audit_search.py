@@ -1,0 +1,101 @@
+import datetime as dt
+from contextlib import asynccontextmanager
+from urllib.parse import urlencode
+
+import msgspec
+import pytest
+import trio
+
+from orchestr8.errors import NotFound, Unavailable
+from orchestr8.master.audit_log import AuditEntry, RotatingFile
+from orchestr8.master.audit_search import AuditFilter, AuditSearch, search
+from orchestr8.master.protocols import OtherMasters
+from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi
+
+START = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
+
+
+def entry(number):
+    return AuditEntry(
+        time=START + dt.timedelta(seconds=number),
+        id=str(number),
+        user='jo "ö"' if number % 1_000 == 7 else "ann",
+        address="10.0.0.9",
+        verb="patch",
+        resource="deployments.apps/scale" if number % 2 else "secrets",
+        namespace="other" if number % 3 else "default",
+        name="web",
+        code=403 if number % 5 == 0 else 200,
+    )
+
+
+def write(folder, numbers):
+    file, lines = (
+        RotatingFile(folder, max_bytes=400_000),
+        [msgspec.json.encode(entry(each)) + b"\n" for each in numbers],
+    )
+    for start in range(0, len(lines), 100):
+        file.write(b"".join(lines[start : start + 100]))
+    return file
+
+
+def test_a_bounded_search_goes_on_where_it_stopped_and_finds_each_entry_once(tmp_path):
+    write(tmp_path, range(6_000)).write(b'{"lost":3}\n{"time":"2026-01-01T0\xff\x00\x00')
+    assert len(list(tmp_path.iterdir())) == 3
+    found, searches, before = [], 0, None
+    while not searches or before is not None:
+        part = search(tmp_path, AuditFilter(user='jo "ö"', before=before), at_most_bytes=200_000)
+        found, searches, before = [*found, *part.entries], searches + 1, part.reached
+    assert [each.id for each in found] == ["5007", "4007", "3007", "2007", "1007", "7"] and searches == 3
+    recent = search(tmp_path, AuditFilter(since=entry(5_998).time))
+    assert ([each.id for each in recent.entries], recent.reached, recent.lost) == (["5999", "5998"], None, 3)
+
+
+@pytest.fixture
+async def ask(tmp_path):
+    write(tmp_path / "m1", range(0, 60, 4))
+    write(tmp_path / "m2", [each for each in range(60) if each % 4])
+
+    @asynccontextmanager
+    async def open_stream(master, method, params):
+        if master in ("down", "old"):
+            raise Unavailable("no link") if master == "down" else NotFound("no such method")
+        other = AuditSearch(master, "journal" if master == "quiet" else "file", tmp_path / master, None)
+        send, receive = trio.open_memory_channel(1)
+        await other.service().streams[method](None, msgspec.msgpack.decode(msgspec.msgpack.encode(params)), send)
+        yield receive
+
+    api, others = HistoryApi(), OtherMasters(lambda: ("down", "m2", "old", "quiet"), open_stream)
+    api.serve(audit=AuditSearch("m1", "file", tmp_path / "m1", others).answer)
+
+    async def ask(who=ANN, **query):
+        return await api.call("GET", f"/orchestr8/v1/audit?{urlencode(query)}", who=who)
+
+    ask.api = api
+    return ask
+
+
+async def test_the_logs_of_all_masters_are_merged_page_by_page_and_missing_ones_are_named(ask):
+    found, before = [], ""
+    while before is not None:
+        page = (await ask(limit=7, before=before)).value
+        found, before = found + page["entries"], page["next"]
+    assert [(each["id"], each["master"]) for each in found] == [
+        (str(each), "m2" if each % 4 else "m1") for each in reversed(range(60))
+    ]
+    problems = {each["name"]: each["problem"] for each in page["masters"] if each["problem"]}
+    assert list(problems) == ["down", "old", "quiet"] and "older version" in problems["old"]
+    chosen = (await ask(resource="deployments", namespace="default", failed="true", verb="patch", name="web")).value
+    assert [each["id"] for each in chosen["entries"]] == ["45", "15"]
+
+
+async def test_only_those_with_the_right_may_search_and_bad_filters_get_words(ask):
+    role = {"rules": [{"apiGroups": ["orchestr8.io"], "resources": ["auditentries"], "verbs": ["list"]}]}
+    await ask.api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": "a"}, **role})
+    await ask.api.grant("bob", "a", "other")
+    for who, query in ((VIEWER, {}), (BOB, {}), (BOB, {"namespace": "default"})):
+        assert (await ask(who, **query)).status == 403
+    assert {each["namespace"] for each in (await ask(BOB, namespace="other")).value["entries"]} == {"other"}
+    for name, text in (("limit", "1001"), ("limit", "0"), ("before", "yesterday"), ("since", "2026-01-01T00:00:00")):
+        answer = await ask(**{name: text})
+        assert (answer.status, name in answer.value["message"]) == (400, True)
