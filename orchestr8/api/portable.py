@@ -23,12 +23,7 @@ RECORD_KINDS = frozenset(
 )
 # By kind: NAMESPACE/NAME or NAME of the objects that every cluster makes and keeps for itself.
 _OWN_OBJECTS = {
-    "ConfigMap": {
-        "kube-system/extension-apiserver-authentication",
-        "kube-system/orchestr8-ingress-challenges",
-        "kube-system/orchestr8-masters",
-        "kube-system/orchestr8-upgrade",
-    },
+    "ConfigMap": {"kube-system/extension-apiserver-authentication"},
     "Endpoints": {"default/kubernetes"},
     "EndpointSlice": {"default/kubernetes"},
     "IngressClass": {"orchestr8"},
@@ -117,6 +112,8 @@ def is_made_by_cluster(document: Document) -> bool:
         return annotations.get("rbac.authorization.kubernetes.io/autoupdate") != "false"
     if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _OWN_OBJECTS.get(kind, ()):
         return True
+    if metadata.get("namespace") == "kube-system" and name.startswith("orchestr8-") and "managedFields" not in metadata:
+        return True  # a record of the masters: no client has written to it
     if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _FIRST_NAMESPACES):
         manifest = as_manifest(document)  # they count once somebody has added something
         return len(manifest) == len(("apiVersion", "kind", "metadata")) and not (

@@ -4,13 +4,13 @@ from urllib.parse import urlencode
 
 import msgspec
 import pytest
-import trio
 
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.master.audit_log import AuditEntry, RotatingFile
 from orchestr8.master.audit_search import AuditFilter, AuditSearch, search
 from orchestr8.master.protocols import OtherMasters
 from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi
+from tests.unit.rpc.memory import MASTER, pair
 
 START = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 
@@ -61,9 +61,8 @@ async def ask(tmp_path):
         if master in ("down", "old"):
             raise Unavailable("no link") if master == "down" else NotFound("no such method")
         other = AuditSearch(master, "journal" if master == "quiet" else "file", tmp_path / master, None)
-        send, receive = trio.open_memory_channel(1)
-        await other.service().streams[method](None, msgspec.msgpack.decode(msgspec.msgpack.encode(params)), send)
-        yield receive
+        async with pair(other.service(), asker=MASTER) as (connection, _), connection.stream(method, params) as stream:
+            yield stream
 
     api, others = HistoryApi(), OtherMasters(lambda: ("down", "m2", "old", "quiet"), open_stream)
     api.serve(audit=AuditSearch("m1", "file", tmp_path / "m1", others).answer)

@@ -13,6 +13,7 @@ from orchestr8.raft.files.disk import FolderDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.store.state import State
 from tests.unit.master.history.cluster import HistoryApi
+from tests.unit.rpc.memory import MASTER, pair
 
 ALONE = OtherMasters(tuple, None)
 
@@ -89,15 +90,6 @@ async def test_the_file_of_an_earlier_cluster_is_dropped(api, tmp_path, keys):
         assert names(history) == ["c"]
 
 
-class Messages(list):
-    async def send(self, value):
-        self.append(value)
-
-    async def __aiter__(self):
-        for each in self[:]:
-            yield each
-
-
 async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api, tmp_path, keys):
     async with running(api, tmp_path, keys):
         await write(api, "a", "b")
@@ -112,8 +104,9 @@ async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api,
     async def open_stream(master, method, params):
         if master != "whole":
             raise Unavailable("down") if master == "down" else NotFound("an older version")
-        await api.history.service().streams[method](None, params, messages := Messages())
-        yield messages
+        async with pair(api.history.service(), asker=MASTER) as (connection, _):
+            async with connection.stream(method, params) as stream:
+                yield stream
         served.set()
 
     async with running(api, tmp_path, keys, OtherMasters(lambda: ("down", "old", "whole"), open_stream)) as (
