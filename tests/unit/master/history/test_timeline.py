@@ -28,7 +28,11 @@ def event(reason, message, count=1, about=("Pod", "default", "web-5f-x")):
         "kind": "Event",
         "metadata": {"name": reason, "namespace": "default"},
         "involvedObject": dict(zip(("kind", "namespace", "name"), about, strict=True)),
-        **{"reason": reason, "message": message, "count": count, "type": "Warning", "source": {"host": "w1"}},
+        "reason": reason,
+        "message": message,
+        "count": count,
+        "type": "Warning",
+        "source": {"host": "w1"},
     }
 
 
