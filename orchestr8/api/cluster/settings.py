@@ -12,6 +12,7 @@ from functools import cache
 from typing import Annotated, Any
 
 from orchestr8.api.cluster.dns_settings import DnsSettings, check_dns
+from orchestr8.api.cluster.gateway_settings import GatewaySettings
 from orchestr8.api.cluster.image_settings import ImageSettings, RegistrySettings, check_images, check_registries
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT, IngressSettings, check_ingress_settings
 from orchestr8.api.cluster.network_settings import (
@@ -50,6 +51,7 @@ class ClusterSettingsSpec(ApiStruct, frozen=True, kw_only=True):
     ] = ()
     images: Annotated[ImageSettings, about("Pulling images, and removing those that nothing uses.")] = ImageSettings()
     ingress: Annotated[IngressSettings, about("Whether, where and how Ingresses are served.")] = IngressSettings()
+    gateway: Annotated[GatewaySettings, about("Whether and where Gateway API is served.")] = GatewaySettings()
     security: Annotated[SecuritySettings, about("Security settings of the cluster.")] = SecuritySettings()
     releases: Annotated[ReleaseSettings, about("Where new versions of orchestr8 are.")] = ReleaseSettings()
 
@@ -95,6 +97,7 @@ _UNLESS_SET: dict[str, dict[str, Any]] = {
         "keyGeneration": 0,
     },
     "ingress": {"enabled": False, "httpPort": HTTP_PORT, "httpsPort": HTTPS_PORT},
+    "gateway": {"enabled": False},
     "security": {"defaults": KUBERNETES, "automountServiceAccountToken": True, "encryptionKeyGeneration": 1},
 }
 

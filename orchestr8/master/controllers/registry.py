@@ -52,6 +52,8 @@ from orchestr8.master.controllers import (
     volume_lifecycle,
 )
 from orchestr8.master.controllers.failure_detector import FailureDetector
+from orchestr8.master.controllers.gateway import controller as gateway
+from orchestr8.master.controllers.gateway import installation
 from orchestr8.master.controllers.ingress import controller as ingress
 from orchestr8.master.controllers.service_addresses import ServiceRanges
 from orchestr8.names import NameGenerator
@@ -147,6 +149,8 @@ def controllers(
         _of("resource-claim-controller", resource_claims, *resource_claims.WATCHED_KINDS),
         _of("device-taint-eviction-controller", device_taints, *device_taints.WATCHED_KINDS, pause_seconds=0.5),
         _of("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
+        _of("gateway-installation-controller", installation, *installation.WATCHED_KINDS),
+        _of("gateway-controller", gateway, *gateway.WATCHED_KINDS, pause_seconds=0.25),
         _of("resourcequota-controller", resource_quotas, pause_seconds=1.0),
         _of("definition-controller", custom_resource_definitions),
         _of("api-service-controller", api_services, "APIService", "CustomResourceDefinition", pause_seconds=0.5),

@@ -1,0 +1,27 @@
+"""``python -m distribution.gateway_definitions CHECKOUT``: pack the standard channel of a checkout of Gateway API."""
+
+from __future__ import annotations
+
+import json
+import lzma
+import sys
+from pathlib import Path
+
+import yaml
+
+from orchestr8.master.controllers.gateway.installation import PACKED
+
+
+def packed(checkout: Path) -> bytes:
+    """Return the definitions as one list in JSON, compressed, without the empty status that their files have."""
+    documents = [
+        {field: value for field, value in document.items() if field != "status"}
+        for path in sorted(checkout.glob("config/crd/standard/*.yaml"))
+        for document in yaml.safe_load_all(path.read_bytes())
+        if document["kind"] == "CustomResourceDefinition"
+    ]
+    return lzma.compress(json.dumps(documents, separators=(",", ":")).encode())
+
+
+if __name__ == "__main__":
+    PACKED.write_bytes(packed(Path(sys.argv[1])))

@@ -1,0 +1,258 @@
+"""Give each Gateway an address of a pool: by a Service of type LoadBalancer, whose slices name the proxies.
+
+All Gateways share one proxy on each chosen node, on the pod network, in kube-system: private keys stay out of the
+Gateways' namespaces. There every port of every Gateway has a port of its own, so many can have port 80. The slice
+records it, and since users cannot write slices, none can lead a Service to another Gateway's port.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.addresses import parse_address
+from orchestr8.api import selectors, syntax
+from orchestr8.api.cluster.ingress_settings import HTTP_PORT
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.meta import Object, ObjectMeta, ObjectReference, controller_of, owner_reference, with_metadata
+from orchestr8.api.network import load_balancer
+from orchestr8.api.network.service import (
+    SERVICE_NAME,
+    Endpoint,
+    EndpointConditions,
+    EndpointSlice,
+    Service,
+    ServicePort,
+    ServiceSpec,
+    SliceEndpointPort,
+)
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.status import find_condition
+from orchestr8.master import settings
+from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
+from orchestr8.master.controllers.gateway import GROUP
+from orchestr8.master.controllers.gateway.conditions import Fault
+from orchestr8.master.controllers.gateway.objects import GatewaySpec, Resource
+from orchestr8.master.controllers.gateway.survey import SurveyedGateway
+from orchestr8.master.controllers.object_state import is_controlled_by
+from orchestr8.master.controllers.proxy import pods, secret
+from orchestr8.master.controllers.routes import model
+from orchestr8.master.controllers.routes.backends import routes_of
+from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges, limit_violation
+from orchestr8.store.plan import Create, Remove, Update, Write
+from orchestr8.store.view import View
+
+PROXIES = pods.ProxySet(name="gateway", host_network=False, ready_port=9_999)
+NO_PROXY = Fault(
+    "NoResources", "no proxy is ready: see orchestr8 status, and whether the nodes have the package haproxy"
+)
+GATEWAY_NAME = f"{GROUP}/gateway-name"
+_MANAGER = "gateway.orchestr8.io"
+_GENERATION = "orchestr8.io/gateway-generation"  # annotation of the Service: what its labels and annotations are from
+_OURS = selectors.from_labels({"app.kubernetes.io/managed-by": _MANAGER})
+_INNER_PORTS = range(10_000, 30_000)  # below those that the kernel gives to connections
+_NAME_CHARACTERS_MAX = 63
+
+
+class Placement(msgspec.Struct, frozen=True):
+    """Says where a Gateway is reached, and why it does not serve there, or anywhere."""
+
+    addresses: tuple[str, ...] = ()
+    fault: Fault | None = None
+
+
+def wished_addresses(spec: GatewaySpec) -> list[str] | Fault:
+    try:
+        return [str(parse_address(each.value)) for each in spec.addresses if each.value]
+    except ValueError as error:
+        return Fault("AddressNotUsable", f"spec.addresses: {error}")
+
+
+def service_name(gateway: Resource[GatewaySpec]) -> str:
+    """Return NAME-CLASS, or where a Service cannot be called so, something like it."""
+    name = f"{gateway.name}-{gateway.spec.gateway_class_name}"
+    if not syntax.label_1035(name):
+        return name
+    return f"gateway-{name.replace('.', '-')[:45]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+
+
+def service_of(view: View, gateway: Resource[GatewaySpec]) -> Service | None:
+    service = view.get(Service, gateway.namespace, service_name(gateway))
+    return service if service is not None and is_controlled_by(service, gateway.obj.metadata.uid) else None
+
+
+def is_generated(obj: Object) -> bool:
+    """Return whether a Service or a slice was made here."""
+    return _OURS.matches(obj.metadata.labels) and controller_of(obj) is not None
+
+
+def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[list[Write], dict[SurveyedGateway, Placement]]:
+    """Return the writes that serve these Gateways at addresses of the pools, and no others; and where each is."""
+    gateways = [each for each in gateways if each.accepted]
+    proxies, charges = pods.proxies(view, PROXIES), QuotaCharges(view)
+    ports = _inner_ports(view, gateways)
+    writes: list[Write] = []
+    placements = {}
+    listeners = [model.Listener(port=PROXIES.ready_port)]
+    planned: set[tuple[str, str]] = set()
+    for gateway, own_ports in ports.items():
+        resource, name = gateway.resource, service_name(gateway.resource)
+        service = service_of(view, resource)
+        wanted = _service(resource, service, own_ports)
+        if service is not None:
+            writes += [Update(wanted)] if wanted != service else []
+            writes += _slice_writes(view, service, own_ports, proxies)
+            placements[gateway] = _placement(resource.spec, service, proxies)
+        elif view.get(Service, resource.namespace, name) is not None or (resource.namespace, name) in planned:
+            placements[gateway] = Placement(fault=Fault("AddressNotAssigned", f"another Service is called {name}"))
+        elif refused := limit_violation(view, wanted, charges):  # in the plan it would hold up all behind it
+            placements[gateway] = Placement(fault=Fault("NoResources", f"service {name} is refused: {refused}"))
+        else:
+            writes.append(Create(wanted))
+            planned.add((resource.namespace, name))
+            placements[gateway] = _placement(resource.spec, wanted, proxies)
+        listeners += _listeners(gateway, own_ports)
+    kept = {(each.resource.obj.metadata.uid, service_name(each.resource)) for each in ports}
+    for service in filter(is_generated, view.list(Service)):
+        owner = controller_of(service)
+        if owner and (owner.uid, service.metadata.name) not in kept and service.metadata.deletion_timestamp is None:
+            writes.append(Remove(service))
+    try:
+        writes[:0] = secret.config_writes(view, PROXIES, routes_of(view, tuple(listeners)) if ports else None)
+    except secret.TooLarge as error:
+        placements = {key: replace(each, fault=Fault("NoResources", error.message)) for key, each in placements.items()}
+    selector = settings.cluster_settings(view).spec.gateway.node_selector.items()
+    nodes = [node for node in view.list(Node) if ports and selector <= node.metadata.labels.items()]
+    return [*writes, *pods.proxy_writes(view, PROXIES, nodes)], placements
+
+
+def _public_ports(view: View, gateway: SurveyedGateway) -> list[int]:
+    """Return its listeners' ports, and with ACME the one at which the authority asks."""
+    has_acme = bool(settings.cluster_settings(view).spec.ingress.acme.directory)
+    challenged = [HTTP_PORT for each in gateway.accepted if has_acme and each.spec.ends_tls]
+    return sorted({*(each.spec.port for each in gateway.accepted), *challenged})
+
+
+def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[SurveyedGateway, dict[int, int]]:
+    """Return the proxies' port for each port of each Gateway.
+
+    A port stays as it is. A new one is found by a hash, so that one which another Gateway has just given up, and to
+    which a node may still send, is hardly ever taken.
+    """
+    ports = {gateway: dict.fromkeys(_public_ports(view, gateway), 0) for gateway in gateways}
+    taken: set[int] = set()
+    for gateway, own in ports.items():
+        service = service_of(view, gateway.resource)
+        recorded = {port.name: port.port for each in (_slices(view, service) if service else ()) for port in each.ports}
+        for public in own:
+            if (inner := recorded.get(_port_name(public))) and inner in _INNER_PORTS and inner not in taken:
+                own[public] = inner
+                taken.add(inner)
+    for gateway, own in ports.items():
+        for public in [public for public, inner in own.items() if not inner]:
+            start = int.from_bytes(hashlib.sha256(f"{gateway.resource.obj.metadata.uid} {public}".encode()).digest())
+            candidates = (_INNER_PORTS[(start + step) % len(_INNER_PORTS)] for step in range(len(_INNER_PORTS)))
+            own[public] = next((each for each in candidates if each not in taken), 0)
+            taken.add(own[public])
+    return {gateway: own for gateway, own in ports.items() if all(own.values())}
+
+
+def _listeners(gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
+    served = [replace(each, port=ports[each.port], public_port=each.port) for each in gateway.served()]
+    if HTTP_PORT in ports and all(each.spec.port != HTTP_PORT for each in gateway.accepted):
+        served.append(model.Listener(port=ports[HTTP_PORT], public_port=HTTP_PORT))  # for challenges alone
+    return served
+
+
+def _port_name(public: int) -> str:
+    return f"port-{public}"
+
+
+def _service(gateway: Resource[GatewaySpec], old: Service | None, ports: Mapping[int, int]) -> Service:
+    """Return the Service as it should be. What others add to its labels and annotations stays until the next change."""
+    infrastructure, wished = gateway.spec.infrastructure, wished_addresses(gateway.spec)
+    labels = {**infrastructure.labels, **_labels(gateway.name[:_NAME_CHARACTERS_MAX].rstrip("-."))}
+    annotations = {**infrastructure.annotations, _GENERATION: str(gateway.obj.metadata.generation)}
+    if wished and not isinstance(wished, Fault):
+        annotations[load_balancer.ADDRESSES_ANNOTATION] = ",".join(wished)
+    owners = (owner_reference(gateway.obj),)
+    service = old or Service(
+        metadata=ObjectMeta(name=service_name(gateway), namespace=gateway.namespace, owner_references=owners),
+        # Local: the proxy sees its client's own address.
+        spec=ServiceSpec(
+            external_traffic_policy="Local", allocate_load_balancer_node_ports=False, ip_family_policy="PreferDualStack"
+        ),
+    )
+    if service.metadata.annotations.get(_GENERATION) == annotations[_GENERATION]:
+        labels, annotations = service.metadata.labels | labels, service.metadata.annotations | annotations
+    known = {each.port: each for each in service.spec.ports if each.name == _port_name(each.port)}
+    spec = replace(
+        service.spec,
+        type="LoadBalancer",
+        selector={},
+        ports=tuple(known.get(public) or ServicePort(name=_port_name(public), port=public) for public in ports),
+    )
+    return apply_defaults(with_metadata(replace(service, spec=spec), labels=labels, annotations=annotations))
+
+
+def _labels(gateway: str) -> dict[str, str]:
+    return {GATEWAY_NAME: gateway, **{each.key: each.values[0] for each in _OURS.requirements}}
+
+
+def _slices(view: View, service: Service) -> list[EndpointSlice]:
+    selector = selectors.from_labels({SERVICE_NAME: service.metadata.name, MANAGED_BY: _MANAGER})
+    return view.matching(EndpointSlice, service.metadata.namespace, selector)
+
+
+def _slice_writes(view: View, service: Service, ports: Mapping[int, int], proxies: Sequence[Pod]) -> Iterator[Write]:
+    meta = service.metadata
+    for family in service.spec.ip_families or ("IPv4",):
+        name = f"{meta.name}-{family.lower()}"
+        old = view.get(EndpointSlice, meta.namespace, name)
+        labels = {**_labels(meta.labels.get(GATEWAY_NAME, "")), SERVICE_NAME: meta.name, MANAGED_BY: _MANAGER}
+        own = old.metadata if old else ObjectMeta(name=name, namespace=meta.namespace)
+        wanted = EndpointSlice(
+            metadata=replace(own, labels=labels, owner_references=(owner_reference(service),)),
+            address_type=family,
+            endpoints=tuple(endpoint for pod in proxies for endpoint in _endpoints(pod, family)),
+            ports=tuple(
+                SliceEndpointPort(name=_port_name(public), port=inner, protocol="TCP")
+                for public, inner in ports.items()
+            ),
+        )
+        if wanted != old:
+            yield Update(wanted) if old else Create(wanted)
+
+
+def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:
+    is_ending = pod.metadata.deletion_timestamp is not None
+    for address in [each.ip for each in pod.status.pod_ips] or [pod.status.pod_ip]:
+        if address and (":" in address) == (family == "IPv6"):
+            yield Endpoint(
+                addresses=(address,),
+                conditions=EndpointConditions(
+                    ready=pod.is_ready and not is_ending, serving=pod.is_ready, terminating=is_ending
+                ),
+                node_name=pod.spec.node_name,
+                target_ref=ObjectReference(
+                    kind="Pod", namespace=pod.metadata.namespace, name=pod.metadata.name, uid=pod.metadata.uid
+                ),
+            )
+
+
+def _placement(spec: GatewaySpec, service: Service, proxies: Sequence[Pod]) -> Placement:
+    addresses, wished = load_balancer.addresses(service), wished_addresses(spec)
+    condition = find_condition(service, load_balancer.CONDITION)
+    why = condition.message if condition is not None and condition.status == "False" else ""
+    if isinstance(wished, Fault):
+        return Placement(addresses, wished)
+    if missing := [each for each in wished if each not in addresses]:
+        text = why or f"service {service.metadata.name} does not have {missing[0]}; it can have one address a family"
+        return Placement(addresses, Fault("AddressNotUsable", text))
+    if why or not addresses:
+        return Placement(addresses, Fault("AddressNotAssigned", why or f"service {service.metadata.name} has none yet"))
+    return Placement(addresses, None if any(pod.is_ready for pod in proxies) else NO_PROXY)

@@ -1,0 +1,70 @@
+"""Choose the BackendTLSPolicy for a port of a Service: one for that port before one for all, and of two the older.
+
+A policy that cannot be followed still holds, and its backend answers 500: nothing is sent in the clear for a mistake.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.network.service import Service
+from orchestr8.master.controllers.gateway import objects, references
+from orchestr8.master.controllers.gateway.conditions import Fault
+from orchestr8.master.controllers.gateway.objects import BackendTlsPolicySpec, Resource
+from orchestr8.master.controllers.routes.model import BackendTls
+from orchestr8.store.view import View
+
+
+class CheckedPolicy(msgspec.Struct, kw_only=True, eq=False):
+    """Holds a policy. ``tls`` None: it cannot be followed. ``services``: namespace and name of its targets."""
+
+    resource: Resource[BackendTlsPolicySpec]
+    tls: BackendTls | None
+    services: frozenset[tuple[str, str]]
+    refusal: Fault | None
+    unresolved: Fault | None
+
+
+class BackendPolicies:
+    """Holds all policies, the oldest first, and finds the one that holds."""
+
+    def __init__(self, view: View) -> None:
+        self.all = [_checked(view, each) for each in objects.policies(view)]
+        self._by_target: dict[tuple[str, str, str], CheckedPolicy] = {}
+        for policy in self.all:
+            namespace = policy.resource.namespace
+            for target in policy.resource.spec.target_refs:
+                if references.kind_text(target) != "Service":
+                    continue
+                holder = self._by_target.setdefault((namespace, target.name, target.section_name), policy)
+                service = view.get(Service, namespace, target.name)
+                if holder is not policy:
+                    policy.refusal = Fault("Conflicted", f"the older {holder.resource} holds for {target.name}")
+                elif service is None or target.section_name not in ("", *(port.name for port in service.spec.ports)):
+                    what = f"port {target.section_name} of service" if service else "service"
+                    policy.refusal = policy.refusal or Fault("TargetNotFound", f"there is no {what} {target.name}")
+
+    def of(self, namespace: str, service: str, port_name: str) -> CheckedPolicy | None:
+        return self._by_target.get((namespace, service, port_name)) or self._by_target.get((namespace, service, ""))
+
+
+def _checked(view: View, policy: Resource[BackendTlsPolicySpec]) -> CheckedPolicy:
+    validation = policy.spec.validation
+    pem, unresolved = references.authorities(view, policy, validation.ca_certificate_refs, "InvalidKind")
+    names = [each.hostname for each in validation.subject_alt_names]
+    refusal = None
+    if validation.well_known not in ("", "System"):
+        refusal = Fault("Invalid", f"wellKnownCACertificates {validation.well_known} is not known: use System")
+    elif not pem and not validation.well_known:
+        refusal = Fault("NoValidCACertificate", "none of validation.caCertificateRefs can be read")
+    elif names and validation.hostname not in names:
+        # HAProxy verifies the name that it has asked for, and no other.
+        refusal = Fault("Invalid", "only validation.hostname is verified: add it to subjectAltNames, or remove these")
+    targets = [each.name for each in policy.spec.target_refs if references.kind_text(each) == "Service"]
+    return CheckedPolicy(
+        resource=policy,
+        tls=None if refusal else BackendTls(server_name=validation.hostname, authorities=pem),
+        services=frozenset((policy.namespace, name) for name in targets),
+        refusal=refusal,
+        unresolved=unresolved,
+    )

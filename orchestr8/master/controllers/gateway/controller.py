@@ -1,0 +1,60 @@
+"""Maintain the Gateways' Services and proxies, and the status of all objects of Gateway API.
+
+One key stands for all. With Gateway API switched off everything that was made here is deleted, but no user's object.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from orchestr8.master import settings
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers import ingress as names
+from orchestr8.master.controllers.gateway import addresses, installation, objects, shared
+from orchestr8.master.controllers.gateway.hosts import Hosts
+from orchestr8.master.controllers.gateway.inputs import changes_routes
+from orchestr8.master.controllers.gateway.status import status_writes
+from orchestr8.master.controllers.gateway.survey import READ_KINDS, survey
+from orchestr8.store.command import Key
+from orchestr8.store.plan import Plan
+from orchestr8.store.view import Change, View
+
+WATCHED_KINDS = (*READ_KINDS, "CustomResourceDefinition", "Ingress", "IngressClass", "Pod", "ResourceQuota")
+_ALL = Key(objects.gateways.stored_as, "", "")
+
+
+def decide(view: View, key: Key, now: Moment) -> Plan:
+    """Plan all of it at once; ``key`` is always the same."""
+    found = survey(view)
+    writes, placements = addresses.place(view, found.gateways if found.has_pools else ())
+    if not found.has_pools:
+        placements = shared.placements(view, found)
+    lost, _ = Hosts(view).divided()
+    return Plan((*writes, *status_writes(view, found, placements, lost, now.wall)))
+
+
+def affected(change: Change, view: View) -> Iterator[Key]:
+    if change.key.kind in (*objects.KINDS, "ClusterSettings") or _is_made_here(change) or _matters(change, view):
+        yield _ALL
+
+
+def all_keys(view: View) -> Iterable[Key]:
+    return (_ALL,)
+
+
+def _is_made_here(change: Change) -> bool:
+    """Return whether it is a proxy or its configuration, or a Gateway's Service or slice."""
+    sides = [side.obj for side in (change.before, change.after) if side is not None]
+    if change.key.namespace == names.NAMESPACE and any(names.POD_LABEL in each.metadata.labels for each in sides):
+        return True
+    return change.key.kind in ("Service", "EndpointSlice") and any(map(addresses.is_generated, sides))
+
+
+def _matters(change: Change, view: View) -> bool:
+    if change.key.kind == "Pod" or not settings.cluster_settings(view).spec.gateway.enabled:
+        return False
+    if change.key.kind == "CustomResourceDefinition":
+        return change.key.name in installation.NAMES
+    if change.key.kind == "ResourceQuota":
+        return view.count(objects.gateways.stored_as, change.key.namespace) > 0
+    return change.key.kind in ("Ingress", "IngressClass") or changes_routes(change, view)

@@ -1,0 +1,50 @@
+"""Tell whether a change may alter what Gateways serve, without a survey: most Secrets and Services do not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from orchestr8.api.network.service import SERVICE_NAME, Service
+from orchestr8.master.controllers import ingress as names
+from orchestr8.master.controllers.gateway import objects
+from orchestr8.master.controllers.gateway.addresses import service_name
+from orchestr8.master.controllers.gateway.objects import Reference, Resource
+from orchestr8.store.command import Key
+from orchestr8.store.view import Change, View
+
+_CHALLENGES = Key("ConfigMap", names.NAMESPACE, names.CHALLENGES)
+
+
+def changes_routes(change: Change, view: View) -> bool:
+    kind, namespace, _ = change.key
+    if kind in objects.KINDS or not view.count(objects.gateways.stored_as):
+        return kind in objects.KINDS
+    if kind in ("Namespace", "Node") or change.key == _CHALLENGES:
+        return True
+    named = view.derived(objects.KINDS, _named)
+    if kind != "EndpointSlice":
+        return change.key in named
+    # Only a Service without an address is dialled by its endpoints.
+    owners = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
+    services = (view.get(Service, namespace, each) for each in owners if Key("Service", namespace, each) in named)
+    return any(each is not None and each.spec.is_headless for each in services)
+
+
+def _named(view: View) -> frozenset[Key]:
+    return frozenset(Key(to.kind, to.namespace or source.namespace, to.name) for source, to in _references(view))
+
+
+def _references(view: View) -> Iterator[tuple[Resource[Any], Reference]]:
+    owners: list[Resource[Any]] = [*objects.gateways(view), *objects.listener_sets(view)]
+    for owner in owners:
+        yield from ((owner, each) for listener in owner.spec.listeners for each in listener.tls.certificate_refs)
+    for gateway in objects.gateways(view):
+        tls = gateway.spec.tls
+        yield gateway, Reference(kind="Service", name=service_name(gateway))
+        yield from ((gateway, each) for part in tls.frontend.validations for each in part.ca_certificate_refs)
+        yield from ((gateway, each) for each in filter(None, [tls.backend.client_certificate_ref]))
+    for route in objects.routes(view):
+        yield from ((route, each) for rule in route.spec.rules for each in rule.backend_refs)
+    for policy in objects.policies(view):
+        yield from ((policy, each) for each in (*policy.spec.target_refs, *policy.spec.validation.ca_certificate_refs))

@@ -1,0 +1,103 @@
+"""Follow what objects of Gateway API refer to: namespaces that may attach, grants, certificates and authorities.
+
+A reference into another namespace needs a ReferenceGrant there. It is asked for first, so that no status tells whether
+the target exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from orchestr8.api import selectors
+from orchestr8.api.config import ConfigMap, Namespace, Secret
+from orchestr8.errors import BadRequest
+from orchestr8.master.controllers.gateway import GROUP, objects
+from orchestr8.master.controllers.gateway.conditions import Fault, together
+from orchestr8.master.controllers.gateway.objects import Namespaces, Reference, Resource
+from orchestr8.master.controllers.routes.certificates import authorities_problem, read_certificate
+from orchestr8.master.controllers.routes.model import Certificate
+from orchestr8.store.view import View
+
+_AUTHORITIES = "ca.crt"
+_Grant = tuple[str, str, str, str, str]  # kind and namespace that refer; kind, namespace and name ("": all) referred to
+
+
+def allows(view: View, allowed: Namespaces, default: str, home: str, namespace: str) -> bool:
+    """Return whether something of the namespace ``home`` takes objects of ``namespace``."""
+    source = allowed.from_ or default
+    if source != "Selector":
+        return source == "All" or (source == "Same" and namespace == home)
+    stored = view.get(Namespace, "", namespace)
+    try:
+        return stored is not None and selectors.from_object(allowed.selector).matches(stored.metadata.labels)
+    except BadRequest:  # the definition lets any operator in
+        return False
+
+
+def grant_fault(view: View, source: Resource[Any], target: Reference) -> Fault | None:
+    """Return that ``source`` may not refer to an object of the core group, or None."""
+    if target.namespace in ("", source.namespace):
+        return None
+    granted = view.derived(frozenset({objects.grants.stored_as}), _grants)
+    if any(
+        (source.kind, source.namespace, target.kind, target.namespace, name) in granted for name in ("", target.name)
+    ):
+        return None
+    return Fault(
+        "RefNotPermitted",
+        f"no ReferenceGrant in namespace {target.namespace} lets a {source.kind} of {source.namespace}"
+        f" refer to {target.kind} {target.name}",
+    )
+
+
+def _grants(view: View) -> frozenset[_Grant]:
+    return frozenset(
+        (source.kind, source.namespace, target.kind, grant.namespace, target.name)
+        for grant in objects.grants(view)
+        for source in grant.spec.from_
+        for target in grant.spec.to
+        if source.group == GROUP and not target.group
+    )
+
+
+def kind_text(reference: Reference) -> str:
+    return f"{reference.kind}.{reference.group}" if reference.group else reference.kind
+
+
+def certificate(view: View, source: Resource[Any], reference: Reference, invalid: str) -> Certificate | Fault:
+    """Return the certificate and key of a Secret. ``invalid``: the reason if there is none."""
+    if kind_text(reference) != "Secret":
+        return Fault(invalid, f"a certificate must be in a Secret, not in a {kind_text(reference)}")
+    if fault := grant_fault(view, source, reference):
+        return fault
+    namespace = reference.namespace or source.namespace
+    found = read_certificate(view, namespace, reference.name)
+    return Fault(invalid, f"secret {namespace}/{reference.name} {found}") if isinstance(found, str) else found
+
+
+def authorities(
+    view: View, source: Resource[Any], references: Iterable[Reference], wrong_kind: str
+) -> tuple[str, Fault | None]:
+    """Return the PEM of those that can be read, and what is wrong with the others."""
+    found = [_authority(view, source, each, wrong_kind) for each in references]
+    pem = "\n".join(each for each in found if isinstance(each, str))
+    return pem, together(each for each in found if isinstance(each, Fault))
+
+
+def _authority(view: View, source: Resource[Any], reference: Reference, wrong_kind: str) -> str | Fault:
+    kind, namespace = kind_text(reference), reference.namespace or source.namespace
+    if kind not in ("ConfigMap", "Secret"):
+        return Fault(wrong_kind, f"authorities must be in a ConfigMap or a Secret, not in a {kind}")
+    if fault := grant_fault(view, source, reference):
+        return fault
+    stored = view.stored(kind, namespace, reference.name)
+    if stored is None or not isinstance(stored.obj, ConfigMap | Secret):
+        problem = "does not exist"
+    elif not (entry := stored.obj.data.get(_AUTHORITIES)):
+        problem = f"has no entry {_AUTHORITIES}"
+    else:
+        pem = entry if isinstance(entry, str) else entry.decode(errors="replace")
+        if not (problem := authorities_problem(pem)):
+            return pem
+    return Fault("InvalidCACertificateRef", f"{kind.lower()} {namespace}/{reference.name} {problem}")

@@ -1,0 +1,232 @@
+"""Turn the rules of an HTTPRoute, GRPCRoute or TLSRoute into those of the route model, each rule by itself.
+
+A backend that cannot be had answers 500 for its share. So does a whole rule with a filter that is not served: were it
+left out, its requests would reach a rule that lacks the filter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.durations import parse_seconds
+from orchestr8.api.network.service import Service
+from orchestr8.master.controllers.gateway import references
+from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies
+from orchestr8.master.controllers.gateway.conditions import Fault, together
+from orchestr8.master.controllers.gateway.objects import (
+    BackendReference,
+    Filter,
+    GrpcMethod,
+    HeaderModifier,
+    NamedValue,
+    PathModifier,
+    Resource,
+    RouteMatch,
+    RouteRule,
+    RouteSpec,
+    RouteTimeouts,
+)
+from orchestr8.master.controllers.proxy.checks import rule_problem
+from orchestr8.master.controllers.routes import model
+from orchestr8.master.controllers.routes.backends import service_backend
+from orchestr8.store.view import View
+
+_OF_BACKENDS = ("RequestHeaderModifier", "ResponseHeaderModifier")
+_OF_RULES = (*_OF_BACKENDS, "RequestRedirect", "URLRewrite", "CORS")
+_REGEX = "RegularExpression"
+_ANY_NAME = "[^/]+"
+
+Part = TypeVar("Part", model.Rule, model.Backend)
+
+
+class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds what a route does. ``dropped``: why some rules are not followed; ``refusal``: why none is.
+
+    ``services``: namespace and name of those that it leads to.
+    """
+
+    rules: tuple[model.Rule, ...]
+    services: frozenset[tuple[str, str]]
+    unresolved: Fault | None
+    dropped: Fault | None
+    refusal: Fault | None
+
+
+def route_rules(view: View, route: Resource[RouteSpec], policies: BackendPolicies) -> RouteRules:
+    rules: list[model.Rule] = []
+    unresolved: list[Fault] = []
+    dropped: list[Fault] = []
+    services = set()
+    for index, spec in enumerate(route.spec.rules):
+        backends = []
+        for reference in spec.backend_refs:
+            found = _backend(view, route, reference, policies)
+            if isinstance(found, Fault):
+                unresolved.append(found)
+                found = model.Backend(status=500)
+            else:
+                services.add((reference.namespace or route.namespace, reference.name))
+            backends.append(_with_headers(replace(found, weight=reference.weight), reference.filters))
+        failing = model.Rule(matches=_matches(spec), grpc=route.kind == "GRPCRoute")
+        rule = _with_filters(
+            replace(failing, backends=tuple(backends), timeouts=_timeouts(spec.timeouts)), spec.filters
+        )
+        extensions = list(_extensions(spec))
+        unresolved += extensions
+        if fault := _unsupported(spec, rule):
+            dropped.append(Fault(fault.reason, f"Dropped Rule spec.rules[{index}]: {fault.message}"))
+        if not fault and not extensions:
+            rules.append(rule)
+        elif not rule_problem(failing):
+            rules.append(failing)
+    is_useless = len(dropped) == len(route.spec.rules)
+    return RouteRules(
+        rules=tuple(rules),
+        services=frozenset(services),
+        unresolved=together(unresolved),
+        dropped=None if is_useless else together(dropped),
+        refusal=together(dropped) if is_useless else None,
+    )
+
+
+def _backend(
+    view: View, route: Resource[RouteSpec], reference: BackendReference, policies: BackendPolicies
+) -> model.Backend | Fault:
+    if references.kind_text(reference) != "Service":
+        return Fault("InvalidKind", f"a backend must be a Service, not a {references.kind_text(reference)}")
+    if fault := references.grant_fault(view, route, reference):
+        return fault
+    namespace, name = reference.namespace or route.namespace, reference.name
+    backend = service_backend(view, namespace, name, reference.port or 0)
+    service = view.get(Service, namespace, name)
+    is_external = service is not None and service.spec.type == "ExternalName"
+    ports = [each for each in (service.spec.ports if service else ()) if each.port == reference.port]
+    if not ports and not is_external:
+        return Fault("BackendNotFound", backend.problem)
+    if is_external and backend.problem:
+        return Fault("RefNotPermitted", backend.problem)
+    port = next((each for each in ports if each.protocol in (None, "TCP")), None)
+    if ports and port is None:
+        return Fault("UnsupportedProtocol", f"port {reference.port} of service {namespace}/{name} is not for TCP")
+    if route.kind == "TLSRoute":
+        backend = replace(backend, http2=False, tls=None)
+    elif route.kind == "GRPCRoute":
+        backend = replace(backend, http2=True)
+    policy = policies.of(namespace, name, (port and port.name) or "")
+    if policy is None:
+        return backend
+    return replace(backend, tls=policy.tls) if policy.tls else model.Backend(status=500)
+
+
+def _extensions(spec: RouteRule) -> Iterator[Fault]:
+    for each in (*spec.filters, *(each for backend in spec.backend_refs for each in backend.filters)):
+        if each.extension_ref is not None:
+            yield Fault("InvalidKind", f"a filter of kind {references.kind_text(each.extension_ref)} is not known")
+
+
+def _unsupported(spec: RouteRule, rule: model.Rule) -> Fault | None:
+    names = [f"the filter {each.type}" for each in spec.filters if each.type not in (*_OF_RULES, "ExtensionRef")]
+    names += [
+        f"the filter {each.type} of a backend"
+        for backend in spec.backend_refs
+        for each in backend.filters
+        if each.type not in (*_OF_BACKENDS, "ExtensionRef")
+    ]
+    experimental = (("retry", spec.retry), ("sessionPersistence", spec.session_persistence))
+    names += [name for name, value in experimental if value is not None]
+    if names:
+        return Fault("UnsupportedValue", f"{names[0]} is not served")
+    if {"RequestRedirect", "URLRewrite"} <= {each.type for each in spec.filters}:
+        return Fault("IncompatibleFilters", "it cannot both redirect and rewrite")
+    problem = rule_problem(rule)
+    return Fault("UnsupportedValue", problem) if problem else None
+
+
+def _matches(spec: RouteRule) -> tuple[model.Match, ...]:
+    return tuple(map(_match, spec.matches or (RouteMatch(),)))
+
+
+def _match(spec: RouteMatch) -> model.Match:
+    match = model.Match(headers=_values(spec.headers, fold=True), query=_values(spec.query_params, fold=False))
+    if isinstance(spec.method, GrpcMethod):
+        return _with_method(match, spec.method)
+    path_type = {"PathPrefix": "Prefix", _REGEX: "Regex"}.get(spec.path.type, "Exact")
+    return replace(match, path=spec.path.value, path_type=path_type, method=spec.method)
+
+
+def _with_method(match: model.Match, spec: GrpcMethod) -> model.Match:
+    """Return the match for the path /SERVICE/METHOD, by which gRPC calls a method."""
+    if spec.type == _REGEX:
+        service, method = (
+            each.removeprefix("^").removesuffix("$") or _ANY_NAME for each in (spec.service, spec.method)
+        )
+        return replace(match, path=f"/(?:{service})/(?:{method})", path_type="Regex")
+    if not spec.method:
+        return replace(match, path=f"/{spec.service}")
+    if not spec.service:
+        return replace(match, path=f"/{_ANY_NAME}/{spec.method}", path_type="Regex")
+    return replace(match, path=f"/{spec.service}/{spec.method}", path_type="Exact")
+
+
+def _values(values: Sequence[NamedValue], *, fold: bool) -> tuple[model.ValueMatch, ...]:
+    """Return the first of each name. ``fold``: names are the same in any case."""
+    first: dict[str, NamedValue] = {}
+    for each in values:
+        first.setdefault(each.name.lower() if fold else each.name, each)
+    return tuple(
+        model.ValueMatch(name=name, value=each.value, regex=each.type == _REGEX) for name, each in first.items()
+    )
+
+
+def _with_filters(rule: model.Rule, filters: Sequence[Filter]) -> model.Rule:
+    for each in filters:
+        if each.type == "URLRewrite":
+            rule = replace(rule, rewrite_host=each.url_rewrite.hostname, rewrite_path=_path(each.url_rewrite.path))
+        elif (to := each.request_redirect) is not None:
+            redirect = model.Redirect(
+                status=to.status_code, scheme=to.scheme, host=to.hostname, port=to.port, path=_path(to.path)
+            )
+            rule = replace(rule, redirect=redirect)
+        elif each.cors is not None:
+            cors = model.Cors(
+                origins=each.cors.allow_origins,
+                methods=each.cors.allow_methods,
+                headers=each.cors.allow_headers,
+                expose=each.cors.expose_headers,
+                credentials=each.cors.allow_credentials,
+                max_age_seconds=each.cors.max_age,
+            )
+            rule = replace(rule, cors=cors)
+    return _with_headers(rule, filters)
+
+
+def _with_headers(part: Part, filters: Sequence[Filter]) -> Part:
+    for each in filters:
+        if each.type == "RequestHeaderModifier":
+            part = replace(part, request_headers=_headers(each.request_header_modifier))
+        elif each.type == "ResponseHeaderModifier":
+            part = replace(part, response_headers=_headers(each.response_header_modifier))
+    return part
+
+
+def _headers(spec: HeaderModifier) -> model.HeaderChanges:
+    set_, add = (tuple((each.name, each.value) for each in _values(part, fold=True)) for part in (spec.set, spec.add))
+    return model.HeaderChanges(set=set_, add=add, remove=spec.remove)
+
+
+def _path(spec: PathModifier | None) -> model.PathChange | None:
+    if spec is None:
+        return None
+    if spec.type == "ReplaceFullPath":
+        return model.PathChange(kind="Full", value=spec.replace_full_path or "/")
+    return model.PathChange(kind="Prefix", value=spec.replace_prefix_match or "/")
+
+
+def _timeouts(spec: RouteTimeouts) -> model.Timeouts:
+    """Return the shorter of the two; 0 is no bound. Without retries a request is one request to a backend."""
+    seconds = [parse_seconds(each) for each in (spec.request, spec.backend_request) if each]
+    return model.Timeouts(silence_seconds=min(filter(None, seconds), default=0) if seconds else None)

@@ -1,0 +1,242 @@
+"""Write the status of classes, Gateways, ListenerSets, routes and policies from the survey.
+
+Each is made anew from the whole state, so none goes stale, and it is written only if it differs. In the status of a
+route or a policy each controller has entries of its own: those of others stay as they are, where they are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.custom.object import with_status
+from orchestr8.master import settings
+from orchestr8.master.controllers.gateway import CONTROLLER, GROUP, objects
+from orchestr8.master.controllers.gateway.addresses import Placement
+from orchestr8.master.controllers.gateway.conditions import Fault, Finding, Json, conditions, unless, warning
+from orchestr8.master.controllers.gateway.installation import version_fault
+from orchestr8.master.controllers.gateway.listeners import INSECURE, CheckedListener
+from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.survey import (
+    Survey,
+    SurveyedGateway,
+    our_classes,
+    our_gateways,
+    parameters_fault,
+    parent_key,
+)
+from orchestr8.store.plan import UpdateStatus
+from orchestr8.store.view import View
+
+SUPPORTED_FEATURES = (
+    *("BackendTLSPolicy", "GRPCRoute", "GRPCRouteNamedRouteRule", "Gateway", "GatewayAddressEmpty"),
+    *("GatewayBackendClientCertificate", "GatewayFrontendClientCertificateValidation"),
+    *("GatewayFrontendClientCertificateValidationInsecureFallback", "GatewayHTTPListenerIsolation"),
+    *("GatewayHTTPSListenerDetectMisdirectedRequests", "GatewayInfrastructurePropagation", "GatewayPort8080"),
+    *("GatewayStaticAddresses", "HTTPRoute", "HTTPRoute303RedirectStatusCode", "HTTPRoute307RedirectStatusCode"),
+    *("HTTPRoute308RedirectStatusCode", "HTTPRouteBackendProtocolH2C", "HTTPRouteBackendProtocolWebSocket"),
+    *("HTTPRouteBackendRequestHeaderModification", "HTTPRouteBackendTimeout", "HTTPRouteCORS"),
+    *("HTTPRouteDestinationPortMatching", "HTTPRouteHostRewrite", "HTTPRouteMethodMatching"),
+    *("HTTPRouteNamedRouteRule", "HTTPRouteParentRefPort", "HTTPRoutePathRedirect", "HTTPRoutePathRewrite"),
+    *("HTTPRoutePortRedirect", "HTTPRouteQueryParamMatching", "HTTPRouteRequestTimeout"),
+    *("HTTPRouteResponseHeaderModification", "HTTPRouteSchemeRedirect", "ListenerSet", "ReferenceGrant"),
+    *("TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
+)
+_NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses")
+HOST_CONFLICT = "HostConflict"  # our own condition: an older Ingress has the host
+_OFF = "Gateway API is switched off: set spec.gateway.enabled of the ClusterSettings"
+_ADDRESSES_MAX, _ANCESTORS_MAX, _PARENTS_MAX = 16, 16, 32  # as the definitions have them
+
+Entries = Iterable[tuple[Json, Sequence[Finding]]]  # a parent or an ancestor, and the conditions for it
+Statuses = Iterator[tuple[Resource[Any], Json]]
+
+
+def status_writes(
+    view: View, found: Survey, placements: Mapping[SurveyedGateway, Placement], lost: Collection[str], now: datetime
+) -> list[UpdateStatus]:
+    """Return the writes for all that differ. ``lost``: hosts of the shared Gateway that an Ingress has."""
+    is_on = settings.cluster_settings(view).spec.gateway.enabled
+    statuses = [*_of_classes(view, found, now)] if is_on else [*_switched_off(view, now)]
+    for gateway in found.gateways:
+        placement = placements.get(gateway, Placement(fault=Fault("NoResources", "the proxies have no port left")))
+        statuses += _of_gateway(gateway, placement, lost if gateway is found.shared else (), now)
+    statuses += [*_of_routes(view, found, lost, now), *_of_policies(view, found, now)]
+    return [UpdateStatus(with_status(each.obj, status)) for each, status in statuses if status != _before(each)]
+
+
+def _before(resource: Resource[Any]) -> Json:
+    return resource.obj.status or {}
+
+
+def _conditions(resource: Resource[Any], findings: Iterable[Finding], now: datetime) -> Json:
+    return {"conditions": conditions(resource.obj, _before(resource), findings, now)}
+
+
+def _switched_off(view: View, now: datetime) -> Statuses:
+    gateways = {(each.kind, each.namespace, each.name): each for each in our_gateways(view)}
+    sets = [each for each in objects.listener_sets(view) if parent_key(each, each.spec.parent_ref) in gateways]
+    pending = [Finding(type_, "Unknown", "Pending", _OFF) for type_ in ("Accepted", "Programmed")]
+    yield from ((each, _conditions(each, pending[:1], now)) for each in our_classes(view).values())
+    yield from ((each, _conditions(each, pending, now)) for each in gateways.values())
+    yield from ((each, _conditions(each, pending, now)) for each in sets)
+
+
+def _of_classes(view: View, found: Survey, now: datetime) -> Statuses:
+    features = [{"name": name} for name in SUPPORTED_FEATURES if found.has_pools or name not in _NEED_POOLS]
+    for each in our_classes(view).values():
+        accepted = unless("Accepted", parameters_fault(each.spec.parameters_ref))
+        findings = (accepted, unless("SupportedVersion", version_fault(view)))
+        yield each, {**_conditions(each, findings, now), "supportedFeatures": features}
+
+
+def _of_gateway(gateway: SurveyedGateway, placement: Placement, lost: Collection[str], now: datetime) -> Statuses:
+    resource = gateway.resource
+    own = gateway.listeners[resource]
+    refusal = gateway.refusal or (None if gateway.accepted else _not_valid(own))
+    idle = Fault("Invalid", refusal.message) if refusal else placement.fault
+    nothing = (
+        None if any(each.fault is None for each in gateway.accepted) else Fault("Invalid", "no listener can serve")
+    )
+    unresolved = [each.spec.name for each in own if each.unresolved]
+    of_listeners = Fault("ListenersNotResolved", f"see listeners {', '.join(unresolved)}") if unresolved else None
+    is_insecure = any(each.mode == INSECURE for each in resource.spec.tls.frontend.validations)
+    insecure = Fault("ConfigurationChanged", "clients without a valid certificate are let in") if is_insecure else None
+    findings = [
+        _accepted(refusal, own),
+        unless("Programmed", idle or nothing),
+        unless("ResolvedRefs", shown if isinstance(shown := gateway.client_certificate, Fault) else of_listeners),
+        *warning("InsecureFrontendValidationMode", insecure),
+    ]
+    attached = 0
+    for owner, listeners in gateway.listeners.items():
+        if owner is resource:
+            continue
+        fault = None if any(each.fault is None for each in listeners) else _not_valid(listeners)
+        fault = Fault("ParentNotAccepted", gateway.refusal.message) if gateway.refusal else fault
+        attached += fault is None
+        of_set = (_accepted(fault, listeners), unless("Programmed", fault or _pending(idle)))
+        yield owner, {**_conditions(owner, of_set, now), "listeners": _of_listeners(gateway, owner, idle, lost, now)}
+    for owner in gateway.outsiders:
+        fault = Fault("NotAllowed", f"spec.allowedListeners of {resource} does not take namespace {owner.namespace}")
+        yield owner, _conditions(owner, (unless("Accepted", fault), unless("Programmed", fault)), now)
+    addresses = [{"type": "IPAddress", "value": each} for each in placement.addresses[:_ADDRESSES_MAX]]
+    status = {
+        **_conditions(resource, findings, now),
+        **({"addresses": addresses} if addresses else {}),
+        "listeners": _of_listeners(gateway, resource, idle, lost, now),
+        "attachedListenerSets": attached,
+    }
+    yield resource, status
+
+
+def _not_valid(listeners: Sequence[CheckedListener]) -> Fault | None:
+    texts = [f"listener {each.spec.name}: {fault.message}" for each in listeners if (fault := each.fault)]
+    return Fault("ListenersNotValid", "; ".join(texts)) if texts else None
+
+
+def _accepted(refusal: Fault | None, listeners: Sequence[CheckedListener]) -> Finding:
+    """Return the condition, which names the listeners that do not serve also while it is True."""
+    partly = None if refusal else _not_valid(listeners)
+    return Finding("Accepted", "True", partly.reason, partly.message) if partly else unless("Accepted", refusal)
+
+
+def _pending(idle: Fault | None) -> Fault | None:
+    return idle and Fault("Pending", idle.message)
+
+
+def _host_conflict(hosts: Iterable[str], lost: Collection[str]) -> list[Finding]:
+    taken = ", ".join(dict.fromkeys(host or "any host" for host in hosts if host in lost))
+    fault = Fault("OlderIngress", f"{taken} is served by an older Ingress until that is deleted") if taken else None
+    return warning(HOST_CONFLICT, fault)
+
+
+def _of_listeners(
+    gateway: SurveyedGateway, owner: Resource[Any], idle: Fault | None, lost: Collection[str], now: datetime
+) -> list[Json]:
+    before = {each.get("name"): each for each in _before(owner).get("listeners") or ()}
+    statuses = []
+    for listener in gateway.listeners[owner]:
+        findings = [
+            unless("Accepted", listener.refusal),
+            unless("Programmed", listener.fault or _pending(idle)),
+            unless("ResolvedRefs", listener.unresolved),
+            *(warning("Conflicted", listener.conflict) or [Finding("Conflicted", "False", "NoConflicts")]),
+            *warning("OverlappingTLSConfig", listener.overlap),
+            *_host_conflict(filter(None, [listener.spec.hostname]), lost),
+        ]
+        statuses.append(
+            {
+                "name": listener.spec.name,
+                "supportedKinds": [{"group": GROUP, "kind": kind} for kind in listener.kinds],
+                "attachedRoutes": len(gateway.routes.get(listener, ())),
+                "conditions": conditions(owner.obj, before.get(listener.spec.name, {}), findings, now),
+            }
+        )
+    return statuses
+
+
+def _of_routes(view: View, found: Survey, lost: Collection[str], now: datetime) -> Statuses:
+    entries: dict[Resource[Any], list[tuple[Json, list[Finding]]]] = {}
+    for route in found.routes:
+        for index, parent in route.parents.items():
+            hosts = [host for each in parent.hosts.values() for host in each]
+            findings = [
+                unless("Accepted", parent.refusal),
+                unless("ResolvedRefs", route.rules.unresolved),
+                *warning("PartiallyInvalid", None if parent.refusal else route.rules.dropped),
+                *_host_conflict(hosts, lost if parent.gateway is found.shared else ()),
+            ]
+            entries.setdefault(route.resource, []).append((route.resource.obj.spec["parentRefs"][index], findings))
+    for each in objects.routes(view):
+        yield each, _with_entries(each, "parents", "parentRef", entries.get(each, ()), _PARENTS_MAX, now)
+
+
+def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
+    users: dict[tuple[str, str], set[Resource[Any]]] = {}  # a Service -> the Gateways that lead to it
+    for route in found.routes:
+        for service in route.rules.services:
+            users.setdefault(service, set()).update(
+                each.gateway.resource for each in route.parents.values() if each.hosts
+            )
+    entries = {}
+    for policy in found.policies:
+        gateways = sorted(
+            {each for service in policy.services for each in users.get(service, ())}, key=lambda each: each.age
+        )
+        findings = [unless("Accepted", policy.refusal), unless("ResolvedRefs", policy.unresolved)]
+        entries[policy.resource] = [
+            ({"group": GROUP, "kind": each.kind, "namespace": each.namespace, "name": each.name}, findings)
+            for each in gateways
+        ]
+    for each in objects.policies(view):
+        yield each, _with_entries(each, "ancestors", "ancestorRef", entries.get(each, ()), _ANCESTORS_MAX, now)
+
+
+def _with_entries(resource: Resource[Any], field: str, key: str, ours: Entries, at_most: int, now: datetime) -> Json:
+    """Return the status with exactly these entries of ours in its list ``field``, as far as there is room."""
+    before = _before(resource)
+    wanted = {_identity(reference): (reference, findings) for reference, findings in ours}
+
+    def entry(identity: bytes, old: Json) -> Json:
+        reference, findings = wanted.pop(identity)
+        return {
+            key: reference,
+            "controllerName": CONTROLLER,
+            "conditions": conditions(resource.obj, old, findings, now),
+        }
+
+    entries = []
+    for old in before.get(field) or ():
+        if old.get("controllerName") != CONTROLLER:
+            entries.append(old)
+        elif (identity := _identity(old.get(key))) in wanted:
+            entries.append(entry(identity, old))
+    entries += [entry(identity, {}) for identity in list(wanted)[: max(0, at_most - len(entries))]]
+    return {**before, field: entries} if entries or field in before else before
+
+
+def _identity(reference: Json | None) -> bytes:
+    return msgspec.json.encode(reference, order="sorted")

@@ -1,0 +1,212 @@
+"""Survey all objects of our classes at once: which Gateways there are, their listeners, and the routes on each.
+
+Plan, status, problems and certificate orders all read this one result, which is kept until something in it changes.
+Objects of other controllers' classes are not in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
+from orchestr8.master import settings
+from orchestr8.master.controllers.gateway import CONTROLLER, GROUP, objects, references
+from orchestr8.master.controllers.gateway.attach import attach
+from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies, CheckedPolicy
+from orchestr8.master.controllers.gateway.conditions import Fault
+from orchestr8.master.controllers.gateway.listeners import CheckedListener, checked_listeners
+from orchestr8.master.controllers.gateway.objects import (
+    GatewayClassSpec,
+    GatewaySpec,
+    ListenerSetSpec,
+    ParentReference,
+    Reference,
+    Resource,
+    RouteSpec,
+)
+from orchestr8.master.controllers.gateway.rules import RouteRules, route_rules
+from orchestr8.master.controllers.routes import model
+from orchestr8.store.view import View
+
+READ_KINDS = objects.KINDS | {"ClusterSettings", "ConfigMap", "EndpointSlice", "Namespace", "Node", "Secret", "Service"}
+
+
+class Attachment(msgspec.Struct, frozen=True, kw_only=True):
+    """Says what became of one of a route's parentRefs. ``hosts``: what the route has on each listener."""
+
+    reference: ParentReference
+    gateway: SurveyedGateway
+    hosts: dict[CheckedListener, tuple[str, ...]]
+    refusal: Fault | None
+
+
+class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
+    """Holds a route that names a parent of ours. ``parents``: by the place in its parentRefs."""
+
+    resource: Resource[RouteSpec]
+    rules: RouteRules
+    parents: dict[int, Attachment] = {}
+
+
+class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
+    """Holds a Gateway of one of our classes.
+
+    ``listeners``: its own, then those of each ListenerSet that it takes. ``outsiders``: those that it does not take.
+    ``routes``: for each listener, the oldest first, with their hosts. ``client_certificate``: shown to backends.
+    """
+
+    resource: Resource[GatewaySpec]
+    refusal: Fault | None
+    listeners: dict[Resource[Any], list[CheckedListener]]
+    outsiders: list[Resource[ListenerSetSpec]]
+    client_certificate: model.Certificate | Fault | None
+    routes: dict[CheckedListener, dict[SurveyedRoute, tuple[str, ...]]] = {}
+
+    @property
+    def accepted(self) -> list[CheckedListener]:
+        """Return the listeners that have their port and host, even if their certificate has yet to come."""
+        return [each for own in self.listeners.values() for each in own if not each.refusal and not self.refusal]
+
+    def served(self) -> Iterator[model.Listener]:
+        """Yield its listeners for the proxy, on the ports that clients know."""
+        for listener in self.accepted:
+            if listener.fault is None:
+                yield model.Listener(
+                    port=listener.spec.port,
+                    protocol=listener.spec.protocol,  # type: ignore[arg-type]
+                    host=model.Host(listener.spec.hostname),
+                    virtual_hosts=self._virtual_hosts(listener),
+                    certificates=listener.certificates,
+                    client_certificates=listener.client_certificates,
+                    misdirected=listener.spec.protocol == "HTTPS",
+                )
+
+    def _virtual_hosts(self, listener: CheckedListener) -> tuple[model.VirtualHost, ...]:
+        by_host: dict[str, list[model.Rule]] = {}
+        for route, hosts in self.routes.get(listener, {}).items():
+            rules = [self._as_dialled_from(listener, rule) for rule in route.rules.rules]
+            for host in hosts:
+                by_host.setdefault(host, []).extend(rules)
+        return tuple(model.VirtualHost(host=model.Host(host), rules=tuple(rules)) for host, rules in by_host.items())
+
+    def _as_dialled_from(self, listener: CheckedListener, rule: model.Rule) -> model.Rule:
+        if listener.spec.protocol == "TLS" and not listener.spec.ends_tls:  # the client's own TLS reaches the backend
+            return replace(rule, backends=tuple(replace(each, tls=None) for each in rule.backends))
+        if not isinstance(shown := self.client_certificate, model.Certificate):
+            return rule
+        backends = (
+            replace(each, tls=each.tls and replace(each.tls, client_certificate=shown)) for each in rule.backends
+        )
+        return replace(rule, backends=tuple(backends))
+
+
+class Survey(msgspec.Struct, frozen=True, kw_only=True):
+    """Holds all of it, the oldest first; nothing while Gateway API is switched off.
+
+    ``shared``: the Gateway that is served on the nodes' own addresses; there is none if ``has_pools``.
+    """
+
+    gateways: list[SurveyedGateway] = []
+    routes: list[SurveyedRoute] = []
+    policies: list[CheckedPolicy] = []
+    has_pools: bool = False
+    shared: SurveyedGateway | None = None
+
+
+def survey(view: View) -> Survey:
+    return view.derived(READ_KINDS, _survey)
+
+
+def our_classes(view: View) -> dict[str, Resource[GatewayClassSpec]]:
+    return {each.name: each for each in objects.classes(view) if each.spec.controller_name == CONTROLLER}
+
+
+def our_gateways(view: View) -> list[Resource[GatewaySpec]]:
+    classes = our_classes(view)
+    return [each for each in objects.gateways(view) if each.spec.gateway_class_name in classes]
+
+
+def parameters_fault(reference: Reference | None) -> Fault | None:
+    return reference and Fault("InvalidParameters", f"no kind of parameters is known, nor is {reference.kind}")
+
+
+def parent_key(child: Resource[Any], reference: ParentReference) -> tuple[str, str, str]:
+    """Return kind, namespace and name; a kind of another group is none of ours."""
+    return reference.kind if reference.group == GROUP else "", reference.namespace or child.namespace, reference.name
+
+
+def _survey(view: View) -> Survey:
+    spec = settings.cluster_settings(view).spec
+    if not spec.gateway.enabled:
+        return Survey()
+    has_pools, classes = bool(spec.load_balancer.pools), our_classes(view)
+    https = spec.ingress.https_port or HTTPS_PORT
+    node_ports = {"HTTP": spec.ingress.http_port or HTTP_PORT, "HTTPS": https, "TLS": https}
+    sets: dict[tuple[str, str, str], list[Resource[ListenerSetSpec]]] = {}
+    for each in objects.listener_sets(view):
+        sets.setdefault(parent_key(each, each.spec.parent_ref), []).append(each)
+    gateways, shared = [], None
+    for resource in our_gateways(view):
+        if resource.obj.metadata.deletion_timestamp is None:
+            refusal = _refusal(resource.spec, classes[resource.spec.gateway_class_name].spec)
+            is_shared = not has_pools and shared is None and refusal is None
+            own_sets = sets.get((resource.kind, resource.namespace, resource.name), [])
+            gateways.append(_gateway(view, resource, refusal, own_sets, node_ports if is_shared else None))
+            shared = gateways[-1] if is_shared else shared
+    policies = BackendPolicies(view)
+    routes = list(_routes(view, gateways, policies))
+    return Survey(gateways=gateways, routes=routes, policies=policies.all, has_pools=has_pools, shared=shared)
+
+
+def _refusal(spec: GatewaySpec, of_class: GatewayClassSpec) -> Fault | None:
+    if others := [each.type for each in spec.addresses if each.type != "IPAddress"]:
+        return Fault("UnsupportedAddress", f"an address of type {others[0]} is not served: use IPAddress")
+    return parameters_fault(spec.infrastructure.parameters_ref or of_class.parameters_ref)
+
+
+def _gateway(
+    view: View,
+    resource: Resource[GatewaySpec],
+    refusal: Fault | None,
+    sets: list[Resource[ListenerSetSpec]],
+    ports: dict[str, int] | None,
+) -> SurveyedGateway:
+    allowed, shown = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
+    taken = {each: references.allows(view, allowed, "None", resource.namespace, each.namespace) for each in sets}
+    return SurveyedGateway(
+        resource=resource,
+        refusal=refusal,
+        listeners=checked_listeners(view, resource, [resource, *filter(taken.get, sets)], ports),
+        outsiders=[each for each in sets if not taken[each]],
+        client_certificate=shown and references.certificate(view, resource, shown, "InvalidClientCertificateRef"),
+    )
+
+
+def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolicies) -> Iterator[SurveyedRoute]:
+    """Yield the routes that name a parent of ours, and enter each at the listeners that it is attached to."""
+    parents = {
+        (owner.kind, owner.namespace, owner.name): (gateway, gateway.listeners.get(owner))
+        for gateway in gateways
+        for owner in (*gateway.listeners, *gateway.outsiders)
+    }
+    for resource in objects.routes(view):
+        named = {
+            index: ref for index, ref in enumerate(resource.spec.parent_refs) if parent_key(resource, ref) in parents
+        }
+        if not named:
+            continue
+        route = SurveyedRoute(resource=resource, rules=route_rules(view, resource, policies))
+        for index, reference in named.items():
+            gateway, listeners = parents[parent_key(resource, reference)]
+            outsider = Fault("NoMatchingParent", f"{gateway.resource} does not allow this ListenerSet")
+            found = outsider if listeners is None else attach(view, resource, reference, listeners)
+            refusal = found if isinstance(found, Fault) else route.rules.refusal
+            hosts = {} if refusal or isinstance(found, Fault) else found
+            route.parents[index] = Attachment(reference=reference, gateway=gateway, hosts=hosts, refusal=refusal)
+            for listener, names in hosts.items():
+                gateway.routes.setdefault(listener, {})[route] = names
+        yield route

@@ -1,0 +1,252 @@
+"""Classes, Gateways and their listeners: what they say of themselves, and where they are reached."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from orchestr8.master.controllers.gateway.status import SUPPORTED_FEATURES
+from tests.unit.master.controllers.gateway.conftest import SITE
+from tests.unit.master.controllers.gateway.manifests import (
+    GROUP,
+    core,
+    custom,
+    exact,
+    filter_of,
+    gateway,
+    grant,
+    https,
+    listener,
+    near_grants,
+    passthrough,
+    ref,
+    route,
+    rule,
+    tls_secret,
+)
+from tests.unit.master.controllers.proxy.routes import TRUST, certificate, shown
+
+conformance = pytest.mark.conformance
+HTTP_KINDS = ["HTTPRoute", "GRPCRoute"]
+WELL = {"Accepted": "Accepted", "Programmed": "Programmed", "ResolvedRefs": "ResolvedRefs"}
+GOOD_LISTENER = {**WELL, "Conflicted": "not NoConflicts", "routes": 0, "kinds": HTTP_KINDS}
+PARAMETERS = {"group": "example.com", "kind": "Tuning", "name": "fast"}
+
+
+@conformance("GatewayClassObservedGenerationBump")
+def test_a_class_of_our_controller_is_accepted_in_each_generation(lab):
+    lab.apply(custom("GatewayClass", "second", controllerName="orchestr8.io/gateway"))
+    lab.patch("GatewayClass", "second", {"spec": {"description": "changed"}})
+    found = lab.get("GatewayClass", "second")
+    assert found["metadata"]["generation"] == 2
+    assert lab.says("GatewayClass", "second") == {"Accepted": "Accepted", "SupportedVersion": "SupportedVersion"}
+    assert [each["name"] for each in found["status"]["supportedFeatures"]] == sorted(SUPPORTED_FEATURES)
+
+
+@conformance("GatewayInvalidParametersRef")
+def test_parameters_are_refused_of_a_gateway_and_of_its_class(lab):
+    tuned = custom("GatewayClass", "tuned", controllerName="orchestr8.io/gateway", parametersRef=PARAMETERS)
+    lab.apply(gateway(infrastructure={"parametersRef": PARAMETERS}), tuned, gateway(name="b", gatewayClassName="tuned"))
+    assert lab.says("GatewayClass", "tuned")["Accepted"] == "not InvalidParameters"
+    for name in ("main", "b"):
+        assert lab.says("Gateway", name) == {**WELL, "Accepted": "not InvalidParameters", "Programmed": "not Invalid"}
+    assert not lab.exists("Service", "main-orchestr8")
+
+
+@conformance("GatewayObservedGenerationBump", "GatewayModifyListeners")
+def test_listeners_come_and_go_and_their_routes_are_told(lab):
+    lab.apply(gateway(https()), route(), route(rule("v2", "/plain"), name="plain", parents=["main#http"]))
+    assert lab.parents("plain")[0]["Accepted"] == "not NoMatchingParent"
+    lab.apply(gateway(https(), listener()))
+    assert lab.listeners() == {"https": {**GOOD_LISTENER, "routes": 1}, "http": {**GOOD_LISTENER, "routes": 2}}
+    assert lab.parents("plain")[0]["Accepted"] == "Accepted"
+    assert lab.reaches("/", "/plain") == "v1 v2"
+    port = lab.port(80)
+    lab.apply(gateway(listener()))
+    assert (list(lab.listeners()), lab.port(80)) == (["http"], port)
+    assert [each["port"] for each in lab.get("Service", "main-orchestr8")["spec"]["ports"]] == [80]
+    assert (lab.says("Gateway", "main"), lab.get("Gateway", "main")["metadata"]["generation"]) == (WELL, 3)
+
+
+@conformance("GatewayInvalidRouteKind")
+def test_unknown_kinds_of_routes_are_named_and_known_ones_stay(lab):
+    unknown, both = [{"kind": "FtpRoute"}], [{"kind": "FtpRoute"}, {"kind": "HTTPRoute"}]
+    lab.apply(
+        gateway(listener("a", allowedRoutes={"kinds": unknown}), listener("b", port=81, allowedRoutes={"kinds": both}))
+    )
+    wrong = {**GOOD_LISTENER, "ResolvedRefs": "not InvalidRouteKinds"}
+    assert lab.listeners() == {"a": {**wrong, "kinds": []}, "b": {**wrong, "kinds": ["HTTPRoute"]}}
+
+
+@conformance("GatewayListenerUnsupportedProtocol")
+def test_an_unknown_protocol_costs_only_its_listener(lab):
+    odd = listener("odd", port=1111, protocol="GOPHER")
+    lab.apply(gateway(odd, name="alone"), gateway(listener(), odd, listener("tcp", protocol="TCP")), route())
+    assert lab.says("Gateway", "alone")["Accepted"] == "not ListenersNotValid"
+    assert lab.says("Gateway", "main") == {**WELL, "Accepted": "ListenersNotValid"}
+    refused = {**GOOD_LISTENER, "Accepted": "not UnsupportedProtocol", "Programmed": "not Invalid", "kinds": []}
+    assert lab.listeners() == {"http": {**GOOD_LISTENER, "routes": 1}, "odd": refused, "tcp": refused}
+    assert lab.reaches() == "v1"
+
+
+def test_listeners_that_cannot_be_told_apart_are_all_refused(lab):
+    same = (https("ends", "a.example.com"), passthrough("passes", "a.example.com"))
+    lab.apply(gateway(listener(), listener("plain", port=81), https("secure", port=81), *same), route())
+    assert {name: each["Conflicted"] for name, each in lab.listeners().items()} == {
+        "http": "not NoConflicts",
+        **dict.fromkeys(("plain", "secure"), "ProtocolConflict"),
+        **dict.fromkeys(("ends", "passes"), "HostnameConflict"),
+    }
+    assert lab.reaches() == "v1"
+
+
+@conformance("GatewayInvalidTLSConfiguration")
+def test_a_certificate_that_cannot_be_had_costs_only_its_listener(lab):
+    wrong = ["missing", "broken", ref("site", group="example.com"), ref("site", kind="Vault")]
+    listeners = [https(f"l{index}", f"l{index}.example.com", secret=each) for index, each in enumerate(wrong)]
+    broken = tls_secret("broken", msgspec.structs.replace(SITE, chain="no PEM"))
+    lab.apply(broken, gateway(*listeners, https("good", "good.example.com")), route())
+    told = lab.listeners()
+    assert told.pop("good")["Programmed"] == "Programmed"
+    assert {(each["ResolvedRefs"], each["Programmed"]) for each in told.values()} == {
+        ("not InvalidCertificateRef", "not Invalid")
+    }
+    assert (
+        lab.reaches("good.example.com", "l0.example.com", "l1.example.com", port=443, trust=TRUST) == "v1 closed closed"
+    )
+
+
+@conformance("GatewaySecretMissingReferenceGrant", "GatewaySecretInvalidReferenceGrant")
+def test_a_certificate_of_another_namespace_needs_a_grant_that_fits(lab):
+    lab.apply(gateway(https(secret="other/site")))
+    assert lab.listeners()["https"]["ResolvedRefs"] == "not RefNotPermitted"
+    lab.apply(*near_grants("Gateway", "Secret", "site"))
+    assert lab.listeners()["https"]["ResolvedRefs"] == "not RefNotPermitted"
+    assert not any("PRIVATE KEY" in text for text in lab.configuration().values())
+
+
+@conformance("GatewaySecretReferenceGrantSpecific", "GatewaySecretReferenceGrantAllInNamespace")
+@pytest.mark.parametrize("to", [{}, {"name": "site"}])
+def test_a_granted_certificate_is_served_until_the_grant_goes(lab, to):
+    lab.apply(gateway(https(secret="other/site")), grant("other/sites", "Gateway", "Secret", **to))
+    assert lab.listeners() == {"https": GOOD_LISTENER}
+    assert shown(lab.proxy, "a.example.com", lab.port(443)) == "site"
+    lab.delete("ReferenceGrant", "other/sites")
+    assert lab.listeners()["https"]["ResolvedRefs"] == "not RefNotPermitted"
+    assert not any("PRIVATE KEY" in text for text in lab.configuration().values())
+
+
+@conformance("GatewayWithAttachedRoutes", "GatewayWithAttachedRoutesWithPort8080")
+def test_accepted_routes_are_counted_even_where_references_are_broken(lab):
+    chosen = {"from": "Selector", "selector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}}}
+    lab.apply(
+        gateway(
+            listener("named", "a.example.com", allowedRoutes={"namespaces": chosen}),
+            listener("high", port=8080),
+            listener("idle", port=8081),
+            https(secret="missing"),
+        ),
+        route(name="a", parents=["main#named"]),
+        route(name="b", parents=["main#named", "main#high"]),
+        route(name="elsewhere", parents=["main#named"], hostnames=["b.example.com"]),
+        route(name="other/foreign", parents=["default/main#named"]),
+        route(rule("missing"), name="broken", parents=["main#https"]),
+    )
+    counts = {name: each["routes"] for name, each in lab.listeners().items()}
+    assert counts == {"named": 2, "high": 1, "idle": 0, "https": 1}
+    assert lab.parents("broken") == [{"Accepted": "Accepted", "ResolvedRefs": "not BackendNotFound"}]
+    assert lab.reaches(port=8080) == "v1"
+
+
+def test_the_labels_of_a_namespace_decide_when_they_change(lab):
+    chosen = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"web": "yes"}}}}
+    odd = {"namespaces": {"from": "Selector", "selector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}}
+    listeners = listener(allowedRoutes=chosen), listener("odd", port=81, allowedRoutes=odd)
+    lab.apply(gateway(*listeners), route(rule("far"), name="other/web"))
+    assert lab.reaches() == "404"
+    lab.patch("Namespace", "other", {"metadata": {"labels": {"web": "yes"}}})
+    assert (lab.reaches(), lab.reaches(port=81)) == ("far", "404")
+
+
+@conformance("GatewayHTTPListenerIsolation")
+@pytest.mark.parametrize("routes_name_hosts", [False, True])
+def test_a_request_has_only_the_routes_of_its_most_specific_listener(lab, routes_name_hosts):
+    hosts = ["", "*.example.com", "*.deep.example.com", "one.deep.example.com"]
+    named = ["b.org", *hosts[1:]] if routes_name_hosts else ()
+    lab.apply(
+        gateway(*(listener(f"l{index}", host) for index, host in enumerate(hosts))),
+        *(route(rule("v1", f"/{n}"), name=f"r{n}", parents=[f"main#l{n}"], hostnames=named) for n in range(4)),
+    )
+    for own, host in enumerate(("b.org", "a.example.com", "a.deep.example.com", "one.deep.example.com")):
+        assert lab.reaches(*(f"{host}/{n}" for n in range(4))).split() == [
+            "v1" if n == own else "404" for n in range(4)
+        ]
+
+
+@conformance("GatewayInfrastructure", "GatewayOptionalAddressValue")
+def test_a_gateway_gets_a_service_with_its_labels_and_an_address(lab):
+    infrastructure = {"labels": {"team": "web"}, "annotations": {"note": "mine"}}
+    lab.apply(gateway(infrastructure=infrastructure, addresses=[{"type": "IPAddress"}]))
+    lab.patch(
+        "Service", "main-orchestr8", {"metadata": {"annotations": {"dns": "seen"}}, "spec": {"selector": {"a": "b"}}}
+    )
+    made = lab.get("Service", "main-orchestr8")
+    assert made["metadata"]["labels"].items() >= {"team": "web", f"{GROUP}/gateway-name": "main"}.items()
+    assert made["metadata"]["annotations"].items() >= {"note": "mine", "dns": "seen"}.items()
+    assert "selector" not in made["spec"]
+    assert lab.get("Gateway", "main")["status"]["addresses"] == [{"type": "IPAddress", "value": "192.0.2.10"}]
+    lab.apply(gateway())
+    assert "team" not in lab.get("Service", "main-orchestr8")["metadata"]["labels"]
+    lab.delete("Gateway", "main")
+    left = [key.name for key in lab.stored() if "main" in key.name or key.kind == "Pod" or "haproxy" in key.name]
+    assert left == []
+
+
+@conformance("GatewayStaticAddresses")
+def test_a_gateway_gets_the_address_that_it_names_if_a_pool_has_it(lab):
+    wished = [{"type": "Hostname", "value": "a.example.com"}, {"value": "198.51.100.1"}, {"value": "192.0.2.33"}]
+    lab.apply(gateway(addresses=wished))
+    assert lab.says("Gateway", "main")["Accepted"] == "not UnsupportedAddress"
+    lab.apply(gateway(addresses=wished[1:]))
+    assert lab.says("Gateway", "main") == {**WELL, "Programmed": "not AddressNotUsable"}
+    lab.apply(gateway(addresses=wished[2:]))
+    assert (lab.says("Gateway", "main"), lab.listeners()) == (WELL, {"http": GOOD_LISTENER})
+    assert [each["value"] for each in lab.get("Gateway", "main")["status"]["addresses"]] == ["192.0.2.33"]
+
+
+def test_a_gateway_without_its_service_says_why_and_holds_up_no_other(lab):
+    quota = core("ResourceQuota", "other/none", spec={"hard": {"services.loadbalancers": "0"}})
+    taken = core("Service", "taken-orchestr8", spec={"ports": [{"port": 1}]})
+    lab.apply(quota, taken, gateway(name="other/poor"), gateway(name="taken"), gateway(name=f"7.{'long' * 40}"))
+    assert lab.says("Gateway", "other/poor")["Programmed"] == "not NoResources"
+    assert lab.says("Gateway", "taken")["Programmed"] == "not AddressNotAssigned"
+    assert lab.says("Gateway", f"7.{'long' * 40}") == WELL
+    assert lab.get("Service", "taken-orchestr8")["spec"]["type"] == "ClusterIP"
+    lab.delete("ResourceQuota", "other/none")
+    lab.delete("Service", "taken-orchestr8")
+    assert lab.says("Gateway", "other/poor") == lab.says("Gateway", "taken") == WELL
+
+
+def test_without_a_chosen_node_nothing_is_programmed(lab):
+    lab.apply(gateway())
+    lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"nodeSelector": {"edge": "yes"}}}})
+    assert lab.says("Gateway", "main")["Programmed"] == "not NoResources"
+    assert lab.listeners()["http"]["Programmed"] == "not Pending"
+
+
+def test_a_certificate_may_come_later_as_cert_manager_brings_it(lab):
+    """Its solver is a route for the token's exact path, which wins over a redirect of everything."""
+    redirect = rule([], filters=[filter_of("RequestRedirect", scheme="https")])
+    token = "/.well-known/acme-challenge/Zm9v-_"
+    lab.apply(
+        gateway(listener(), https(hostname="a.example.com", secret="later")),
+        route(redirect, name="redirect", parents=["main#http"]),
+        route(parents=["main#https"]),
+        route(rule("v2", exact(token)), name="cm-acme-http-solver-x", hostnames=["a.example.com"]),
+    )
+    assert lab.says("Gateway", "main")["Programmed"] == "Programmed"
+    assert lab.reaches(f"a.example.com{token}", "a.example.com/") == "v2 302"
+    for name in ("first", "renewed"):
+        lab.apply(tls_secret("later", certificate(name, "a.example.com")))
+        assert shown(lab.proxy, "a.example.com", lab.port(443)) == name
+    assert lab.says("Gateway", "main") == WELL

@@ -1,0 +1,169 @@
+"""What an HTTPRoute may be attached to and lead to, and what it says when it may not."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.unit.master.controllers.gateway.manifests import (
+    ALL,
+    GROUP,
+    backend,
+    core,
+    custom,
+    exact,
+    filter_of,
+    gateway,
+    grant,
+    listener,
+    near_grants,
+    passthrough,
+    ref,
+    route,
+    rule,
+)
+
+conformance = pytest.mark.conformance
+WELL = {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}
+MIRROR = filter_of("RequestMirror", backendRef=backend("v3"))
+
+
+@conformance("HTTPRouteCrossNamespace", "HTTPRouteInvalidCrossNamespaceParentRef")
+def test_a_route_of_another_namespace_is_attached_only_if_the_listener_allows(lab):
+    lab.apply(gateway(), route(rule("far"), name="other/web"))
+    assert lab.parents("other/web") == [{**WELL, "Accepted": "not NotAllowedByListeners"}]
+    assert (lab.listeners()["http"]["routes"], lab.reaches()) == (0, "404")
+    lab.apply(gateway(listener(allowedRoutes=ALL)))
+    assert (lab.parents("other/web"), lab.reaches()) == ([WELL], "far")
+
+
+@conformance("HTTPRouteDisallowedKind")
+def test_a_listener_for_tls_takes_no_http_route(lab):
+    lab.apply(gateway(passthrough()), route())
+    assert lab.parents() == [{**WELL, "Accepted": "not NotAllowedByListeners"}]
+    assert lab.listeners()["tls"]["routes"] == 0
+
+
+@conformance(
+    "HTTPRouteInvalidParentRefNotMatchingSectionName",
+    "HTTPRouteInvalidParentRefNotMatchingListenerPort",
+    "HTTPRouteInvalidParentRefSectionNameNotMatchingPort",
+)
+def test_a_parent_must_have_the_listener_that_is_named(lab):
+    wrong = {"a": {"sectionName": "web", "port": 80}, "b": {"port": 81}, "c": {"sectionName": "http", "port": 81}}
+    lab.apply(gateway(), *(route(name=name, parents=[ref("main", **each)]) for name, each in wrong.items()))
+    assert [lab.parents(name) for name in wrong] == 3 * [[{**WELL, "Accepted": "not NoMatchingParent"}]]
+    assert (lab.listeners()["http"]["routes"], lab.reaches()) == (0, "404")
+
+
+@conformance("HTTPRouteNoBackendRefs")
+def test_a_rule_without_backends_answers_500(lab):
+    lab.apply(gateway(), route({"matches": [exact("/omitted")]}, rule([], "/empty"), rule("v1")))
+    assert (lab.reaches("/omitted", "/empty", "/"), lab.parents()) == ("500 500 v1", [WELL])
+
+
+@conformance("HTTPRouteInvalidNonExistentBackendRef", "HTTPRouteInvalidBackendRefUnknownKind")
+@pytest.mark.parametrize(
+    ("to", "reason"),
+    [
+        (backend("missing"), "BackendNotFound"),
+        (backend("v1", 1), "BackendNotFound"),
+        (backend("v1", group="example.com", kind="Bucket"), "InvalidKind"),
+        (backend("udp", 53), "UnsupportedProtocol"),
+        (backend("outside"), "RefNotPermitted"),
+    ],
+)
+def test_a_backend_that_cannot_be_had_answers_500(lab, to, reason):
+    udp = core("Service", "udp", spec={"ports": [{"port": 53, "protocol": "UDP"}]})
+    outside = core("Service", "outside", spec={"type": "ExternalName", "externalName": "localhost"})
+    lab.apply(udp, outside, gateway(), route(rule([to])))
+    assert (lab.parents(), lab.reaches()) == ([{**WELL, "ResolvedRefs": f"not {reason}"}], "500")
+
+
+@conformance("HTTPRouteInvalidCrossNamespaceBackendRef", "HTTPRouteInvalidReferenceGrant", "HTTPRouteReferenceGrant")
+def test_a_backend_of_another_namespace_is_served_while_a_grant_fits(lab):
+    refused = ([{**WELL, "ResolvedRefs": "not RefNotPermitted"}], "500")
+    lab.apply(gateway(), route(rule("other/far")))
+    assert (lab.parents(), lab.reaches()) == refused
+    lab.apply(*near_grants("HTTPRoute", "Service", "far"))
+    assert (lab.parents(), lab.reaches()) == refused
+    lab.apply(grant("other/fits", "HTTPRoute", "Service", name="far"))
+    assert (lab.parents(), lab.reaches()) == ([WELL], "far")
+    lab.delete("ReferenceGrant", "other/fits")
+    assert (lab.parents(), lab.reaches()) == refused
+
+
+@conformance("HTTPRoutePartiallyInvalidViaInvalidReferenceGrant")
+def test_only_the_rule_without_a_grant_answers_500(lab):
+    granted = grant("other/fits", "HTTPRoute", "Service", name="far")
+    lab.apply(granted, gateway(), route(rule("other/secret", "/secret"), rule("other/far")))
+    assert lab.parents() == [{**WELL, "ResolvedRefs": "not RefNotPermitted"}]
+    assert lab.reaches("/secret", "/") == "500 far"
+
+
+@conformance("HTTPRouteWeight")
+def test_requests_are_shared_by_weight(lab):
+    lab.apply(gateway(), route(rule([backend("v1", weight=70), backend("v2", weight=30), backend("v3", weight=0)])))
+    counts = Counter(lab.reaches(*100 * ["/"]).split())
+    assert counts.keys() == {"v1", "v2"} and 65 <= counts["v1"] <= 75
+
+
+def test_a_missing_backend_costs_only_its_share(lab):
+    lab.apply(gateway(), route(rule([backend("v1"), backend("missing")])))
+    assert set(lab.reaches(*50 * ["/"]).split()) == {"v1", "500"}
+
+
+def test_a_rule_that_cannot_be_served_costs_no_other(lab):
+    unreadable = {"path": {"type": "RegularExpression", "value": "/(open"}}
+    guarded = rule("v2", "/guarded", filters=[filter_of("ExtensionRef", group="example.com", kind="Login", name="sso")])
+    lab.apply(
+        gateway(),
+        route(rule("v2", "/mirrored", filters=[MIRROR]), rule("v2", unreadable), rule("v1")),
+        route(guarded, name="guarded"),
+        route(rule("v2", "/useless", filters=[MIRROR]), name="useless"),
+    )
+    assert lab.parents() == [{**WELL, "PartiallyInvalid": "UnsupportedValue"}]
+    assert lab.parents("guarded") == [{**WELL, "ResolvedRefs": "not InvalidKind"}]
+    assert lab.parents("useless") == [{**WELL, "Accepted": "not UnsupportedValue"}]
+    assert lab.reaches("/mirrored", "/guarded", "/open", "/") == "500 500 v1 v1"
+
+
+def test_only_the_endpoints_of_a_service_without_an_address_reach_the_proxy(lab):
+    """Nothing is dialled here: endpoints cannot be on loopback."""
+
+    def endpoints(service, address):
+        part = core("EndpointSlice", service, addressType="IPv4", endpoints=[{"addresses": [address]}])
+        part["metadata"]["labels"] = {"kubernetes.io/service-name": service}
+        return part | {"apiVersion": "discovery.k8s.io/v1", "ports": [{"name": "http", "port": 3000}]}
+
+    headless = core("Service", "headless", spec={"clusterIP": "None", "ports": [{"name": "http", "port": 8080}]})
+    lab.apply(headless, gateway(), route(rule("v1"), rule("headless", "/headless")))
+    assert (lab.parents(), lab.reaches("/headless")) == ([WELL], "503")
+    before = lab.configuration()
+    lab.apply(endpoints("v1", "10.70.0.20"))
+    assert lab.configuration() == before
+    lab.apply(endpoints("headless", "10.70.0.21"))
+    assert "10.70.0.21:3000" in lab.configuration()["haproxy.cfg"]
+
+
+def test_what_belongs_to_another_controller_is_left_alone(lab):
+    theirs = custom("GatewayClass", "theirs", controllerName="example.com/gateway")
+    lab.apply(theirs, gateway(name="theirs", gatewayClassName="theirs"), route(name="only", parents=["theirs"]))
+    lab.apply(route(parents=["theirs", "main", ref("main", group="", kind="Service")]))
+    condition = {"type": "Accepted", "status": "True", "reason": "Fine", "message": "", "observedGeneration": 1}
+    entry = {
+        "parentRef": {"group": GROUP, "kind": "Gateway", "name": "theirs"},
+        "controllerName": "example.com/gateway",
+        "conditions": [{**condition, "lastTransitionTime": "2026-01-01T00:00:00Z"}],
+    }
+    lab.patch("HTTPRoute", "web", {"status": {"parents": [entry]}}, "/status")
+    foreign = [("GatewayClass", "theirs"), ("Gateway", "theirs"), ("HTTPRoute", "only")]
+    before = [lab.get(*each) for each in foreign]
+    assert "status" not in before[2]
+    lab.apply(gateway())
+    assert lab.parents() == [{"Accepted": "Fine"}, WELL]
+    lab.delete("Gateway", "main")
+    assert lab.get("HTTPRoute", "web")["status"]["parents"] == [entry]
+    assert [lab.get(*each) for each in foreign] == before
+    assert not lab.exists("Service", "theirs-theirs")
