@@ -206,6 +206,11 @@ SOURCE_FETCH_BYTES = 64 * MIB  # one commit of the whole repository, as git send
 SOURCE_TEXT_BYTES = 4 * MIB  # all manifests below the path
 SOURCE_OBJECTS = 1_000
 
+# -- notifications ------------------------------------------------------------------------------------
+CHANNELS = 200  # each look at the problems goes through all of them
+CHANNELS_PER_NAMESPACE = 10
+NOTIFICATION_SECONDS = 15  # for one try, from resolving the name to the answer
+
 # -- events ---------------------------------------------------------------------------------
 EVENT_KEEP_SECONDS = 3_600  # Kubernetes keeps events for an hour too
 EVENTS_KEPT = 5_000

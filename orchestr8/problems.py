@@ -53,10 +53,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def subject(self) -> Subject:
-        """Return ``hurts`` in its parts. Hosts of older versions send nothing else, so it is the one source."""
-        kind, _, rest = self.hurts.partition(" ")
-        namespace, _, name = rest.partition("/")
-        return Subject(kind, namespace, name) if name and kind != "image" else Subject(kind, "", rest)
+        return subject_of(self.hurts)
 
     @property
     def id(self) -> str:
@@ -89,6 +86,13 @@ class RecentStatus(msgspec.Struct, frozen=True):
     at: dt.datetime
     status: Mapping[str, Any]
     problems: Mapping[str, Problem]
+
+
+def subject_of(hurts: str) -> Subject:
+    """Return ``Problem.hurts`` in its parts. Hosts of older versions send nothing else, so it is the one source."""
+    kind, _, rest = hurts.partition(" ")
+    namespace, _, name = rest.partition("/")
+    return Subject(kind, namespace, name) if name and kind != "image" else Subject(kind, "", rest)
 
 
 def hurts_of(kind: str, namespace: str, name: str) -> str:

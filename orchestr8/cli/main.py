@@ -96,6 +96,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "import": ("import_file", "Apply an exported cluster, here or in Kubernetes"),
         "volume": ("volume", "List, back up, restore and move the data of claims"),
         "image": ("image", "Load images from files onto every node; list and remove them"),
+        "notify": ("notify", "Have problems told by webhook or mail"),
         "monitoring": ("monitoring", "Print alert rules for Prometheus, or a dashboard for Grafana"),
         "network": ("network", "Show the network between nodes, and rotate its keys"),
         "cert": ("cert", "Show certificates, rotate the CA, withdraw a person's access"),

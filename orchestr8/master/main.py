@@ -58,6 +58,9 @@ from orchestr8.master.nodes.host_probes import HostProber, Ping
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.notifications.delivery import Deliver, deliver
+from orchestr8.master.notifications.notifier import Notifier
+from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.protocols import OtherMasters
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
@@ -120,6 +123,7 @@ class MasterContext:
     instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
     key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
     inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
+    deliver: Deliver | None = None  # None: nobody is notified of problems
     history: EncryptedDisk | None = None  # None: the history reaches only as far back as watches do
 
 
@@ -170,6 +174,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 Instruments.of(settings.master.name, master=settings.master),
                 key_folder=tls,
                 inbox=Inbox(MASTER),
+                deliver=deliver,
                 history=EncryptedDisk(history, keys),
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
@@ -259,6 +264,12 @@ async def serve_master(
                 manager = backups.keeper if backups is not None else None
                 deps = replace(deps, upgrades=UpgradeHandler(store, hosts, manager, context.names, context.clock))
                 nursery.start_soon(drive_upgrades, store, hosts, context.names)
+            if context.deliver is not None:
+                ranges = (settings.network.cluster_cidr, settings.network.service_cidr)
+                notifier = Notifier(deps, context.deliver, me, server, ranges)
+                routes["notifications"] = NotificationRoute(notifier).answer
+                nursery.start_soon(store.while_leading, notifier.lead)
+                nursery.start_soon(notifier.watch_quorum, lambda: status.has_quorum(store.status()))
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)
             other_files = []

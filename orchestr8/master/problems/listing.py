@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Callable, Iterable
 
-from orchestr8.master.problems import ageing, cluster, newer_images, nodes, proxies, upgrade, workloads
+from orchestr8.master.problems import ageing, cluster, newer_images, nodes, notifications, proxies, upgrade, workloads
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -21,6 +21,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.stuck_rollouts,
     proxies.nodes_without_haproxy,
     proxies.ending_certificates,
+    notifications.failing_channels,
     ageing.unused_images,
     newer_images.newer_images,
 )

@@ -22,11 +22,7 @@ _FREE_SPACE = "du -x -d3 -h /var | sort -h | tail  # free space on the disk of i
 def master_problems(raft: RaftStatus, members: Members, progress: Replication, quorum: bool) -> Iterator[Problem]:
     """Yield the problems, but for ``state_differs``. ``progress``: what the leader sees, None if it was not reached."""
     if not quorum:
-        remedy = (
-            "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on the one that"
-            " is left: systemctl stop orchestr8-master && orchestr8 master recover"
-        )
-        yield _of_cluster("NoQuorum", "no quorum: what is shown may be old and nothing can be changed", remedy, FAILURE)
+        yield no_quorum()
     for peer, why in sorted(raft.refusal_reasons.items()):
         cause = f"{raft.node_id} and {peer} do not work together: {why}"
         yield _of_cluster("MastersDisagree", cause, "orchestr8 master list", FAILURE)
@@ -40,6 +36,14 @@ def master_problems(raft: RaftStatus, members: Members, progress: Replication, q
             f"orchestr8 master add NAME ADDRESS  # or let one only follow: orchestr8 master demote {members.voters[-1]}"
         )
         yield _of_cluster("EvenVoters", f"{voters} masters vote, which is no safer than {voters - 1}", remedy)
+
+
+def no_quorum() -> Problem:
+    remedy = (
+        "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on the one that"
+        " is left: systemctl stop orchestr8-master && orchestr8 master recover"
+    )
+    return _of_cluster("NoQuorum", "no quorum: what is shown may be old and nothing can be changed", remedy, FAILURE)
 
 
 def store_problems(raft: RaftStatus) -> Iterator[Problem]:

@@ -26,6 +26,7 @@ from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.main import MasterContext, serve_master
+from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
@@ -141,6 +142,7 @@ class SimMaster:
             instruments=world.instruments(self.name),
             key_folder=self.keys,
             inbox=world.inbox("master", self.name),
+            deliver=world.deliver,
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -258,6 +260,7 @@ class World:
         self.seed = seed
         self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
         self.inbox: Callable[[str, str], HostEnd | None] = lambda role, name: None  # for `upgrade`
+        self.deliver: Deliver | None = None  # for notifications
         self.random = Random(seed)
         self.nursery = nursery
         self.clock = Clock(EPOCH_SECONDS)
@@ -314,12 +317,17 @@ class World:
 
 @asynccontextmanager
 async def world_of(
-    seed: int, masters: int = 3, workers: int = 2, instruments: Callable[[str], Instruments | None] | None = None
+    seed: int,
+    masters: int = 3,
+    workers: int = 2,
+    instruments: Callable[[str], Instruments | None] | None = None,
+    deliver: Deliver | None = None,
 ) -> AsyncIterator[World]:
     """Run a cluster; every failure out of the block carries the story of the run and how to replay it."""
     async with trio.open_nursery() as nursery:
         world = World(seed, nursery, masters, workers)
         world.instruments = instruments or world.instruments
+        world.deliver = deliver
         await world.start()
         yield world
         nursery.cancel_scope.cancel()

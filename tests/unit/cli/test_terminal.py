@@ -84,6 +84,7 @@ LINES = {
     "uncordon": "uncordon w1",
     "node": "node fence w1",
     "image": "image list",
+    "notify": "notify list",
     "monitoring": "monitoring rules",
     "network": "network show",
     "cert": "cert status",

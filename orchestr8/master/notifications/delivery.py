@@ -1,0 +1,183 @@
+"""Hand one message to a webhook or a mail server, within limits of time and size.
+
+The host's name is resolved once, and the connection goes to an address that the guard has seen. Redirects are not
+followed, and of an answer only its status is told: a namespace's user reads nothing with the master's eyes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import os
+import smtplib
+import socket
+import ssl
+from collections.abc import Awaitable, Callable
+from typing import Any, BinaryIO, cast
+
+import trio
+
+from orchestr8 import limits
+from orchestr8.addresses import parse_address
+from orchestr8.errors import Unavailable
+from orchestr8.master.notifications.channels import HTTPS, SMTP, SMTPS, Settings
+from orchestr8.master.notifications.guard import OF_A_HOST, Guard, refusal_text
+from orchestr8.version import VERSION
+
+Deliver = Callable[[Settings, bytes, Guard | None], Awaitable[None]]
+_CONNECT_SECONDS = 5  # for each address of the host
+_REPLY_BYTES = 64 * limits.KIB
+
+
+async def deliver(settings: Settings, message: bytes, guard: Guard | None) -> None:
+    """Send the message. Raises Unavailable, whose text has no part of the address: that may be a credential."""
+    try:
+        with trio.fail_after(limits.NOTIFICATION_SECONDS):
+            with await _connect(settings, guard) as connection:
+                try:
+                    speak = _send_mail if settings.address.is_mail else _post
+                    await trio.to_thread.run_sync(
+                        _blocking, speak, connection.dup(), settings, message, abandon_on_cancel=True
+                    )
+                finally:
+                    with contextlib.suppress(OSError):
+                        connection.shutdown(socket.SHUT_RDWR)  # which also ends a thread that still waits
+    except trio.TooSlowError as error:
+        raise Unavailable(f"it has not answered within {limits.NOTIFICATION_SECONDS} s") from error
+    except (OSError, ValueError, http.client.HTTPException) as error:  # a ValueError: the host is no valid name
+        raise Unavailable(_words(error)) from error
+
+
+async def _connect(settings: Settings, guard: Guard | None) -> socket.socket:
+    found = await trio.socket.getaddrinfo(settings.address.host, settings.address.port, type=socket.SOCK_STREAM)
+    if guard is not None:
+        for family, *_, place in found:
+            if what := guard.refusal(parse_address(str(place[0]).partition("%")[0])) or _own_address(family, place):
+                raise Unavailable(refusal_text(what))
+    failure: OSError = TimeoutError()
+    for family, *_, place in found:
+        try:
+            with trio.move_on_after(_CONNECT_SECONDS), trio.socket.socket(family) as attempt:
+                await attempt.connect(place)
+                return socket.socket(fileno=os.dup(attempt.fileno()))
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+def _own_address(family: int, place: Any) -> str:
+    """Return a refusal for an address of this host that the cluster does not know, such as that of a second link.
+
+    To connect a datagram socket sends nothing: the kernel only chooses the address that it would send from.
+    """
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect(place)
+        return OF_A_HOST if probe.getsockname()[0] == probe.getpeername()[0] else ""
+    return ""
+
+
+def _blocking(
+    speak: Callable[[socket.socket, Settings, bytes], None], plain: socket.socket, settings: Settings, message: bytes
+) -> None:
+    with plain:
+        plain.settimeout(limits.NOTIFICATION_SECONDS)
+        if settings.address.scheme not in (HTTPS, SMTPS):
+            speak(plain, settings, message)
+            return
+        with _tls(settings).wrap_socket(plain, server_hostname=settings.address.host) as secured:
+            speak(secured, settings, message)
+
+
+def _tls(settings: Settings) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cadata=settings.authorities or None)
+    except ssl.SSLError as error:
+        raise Unavailable("ca.crt: its certificates cannot be read") from error
+
+
+def _post(connection: socket.socket, settings: Settings, body: bytes) -> None:
+    address = settings.address
+    client = http.client.HTTPConnection(address.host, address.port)
+    client.default_port = 443 if address.scheme == HTTPS else 80
+    client.sock = connection
+    client.request(
+        "POST", address.path, body, {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
+    )
+    with client.getresponse() as response:
+        if not 200 <= response.status < 300:
+            hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
+            raise Unavailable(f"it answers with the status {response.status}{hint}")
+
+
+def _send_mail(connection: socket.socket, settings: Settings, message: bytes) -> None:
+    with contextlib.closing(_MailClient(connection, settings.address.host)) as client:
+        if settings.address.scheme == SMTP:
+            client.starttls(context=_tls(settings))
+        if settings.username:
+            client.login(settings.username, settings.password)
+        client.sendmail(settings.sender, settings.recipients, message)  # it counts if one of the recipients takes it
+        with contextlib.suppress(OSError):
+            client.quit()
+
+
+class _MailClient(smtplib.SMTP):
+    """Speaks over a connection that is open already, and reads no reply without an end."""
+
+    def __init__(self, connection: socket.socket, host: str) -> None:
+        self._connection = connection
+        own = connection.getsockname()[0]
+        super().__init__(host, local_hostname=f"[IPv6:{own}]" if ":" in own else f"[{own}]")
+
+    def connect(self, host: str = "", port: int = 0, source_address: Any = None) -> tuple[int, bytes]:
+        self.sock = self._connection
+        return self.getreply()
+
+    def getreply(self) -> tuple[int, bytes]:
+        if self.file is None and self.sock is not None:
+            self.file = cast(Any, _BoundedLines(self.sock.makefile("rb")))
+        return super().getreply()
+
+
+class _BoundedLines:
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._left_bytes = _REPLY_BYTES
+        self.close = file.close
+
+    def readline(self, most_bytes: int) -> bytes:
+        line = self._file.readline(min(most_bytes, self._left_bytes))
+        self._left_bytes -= len(line)
+        return line
+
+
+def _words(error: Exception) -> str:
+    match error:
+        case socket.gaierror():
+            return "its host's name is not found"
+        case ssl.SSLCertVerificationError(verify_code=code) if code in (62, 64):  # OpenSSL: host, address mismatch
+            return "its certificate is for another host"
+        case ssl.SSLCertVerificationError():
+            return f"its certificate is not accepted ({error.verify_message}); ca.crt can name its authority"
+        case ssl.SSLError():
+            return "it does not speak TLS at this port"
+        case smtplib.SMTPAuthenticationError():
+            return f"it refuses username and password ({error.smtp_code})"
+        case smtplib.SMTPNotSupportedError():
+            return (
+                "it offers no STARTTLS; without TLS, write smtp+plain://"
+                if "STARTTLS" in str(error)
+                else "it offers no login"
+            )
+        case smtplib.SMTPSenderRefused():
+            return f"it refuses the sender ({error.smtp_code}); it may want a login"
+        case smtplib.SMTPRecipientsRefused():
+            return f"it refuses every recipient ({', '.join(sorted({str(e[0]) for e in error.recipients.values()}))})"
+        case smtplib.SMTPResponseException(smtp_code=code) if code >= 400:
+            return f"it answers with the code {code}"
+        case smtplib.SMTPException() | http.client.HTTPException():
+            return "it hangs up, or speaks another protocol at this port"
+        case ValueError():
+            return "its host's name is not valid"
+        case OSError(errno=int(number)):
+            return f"it cannot be reached: {os.strerror(number).lower()}"
+    return "it cannot be reached: no answer"
