@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.messages import (
     StreamResponse,
 )
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.apiserver.stale import accepts_stale, with_staleness
+from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
 from orchestr8.master.logs.fan_out import FanOut, chosen_pods
@@ -73,10 +73,7 @@ class LogsRoute:
         if request.upgrade:
             protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
             return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)
-        response = StreamResponse(fan_out.run, content_type=JSON_LINES)
-        if accepts_stale(request):
-            response = with_staleness(response, deps.staleness_fn(), deps.store.revision)
-        return call.stream(response, needed)
+        return call.stream(StreamResponse(fan_out.run, content_type=JSON_LINES), needed)
 
 
 def _search(query: Query, namespace: str, now: dt.datetime) -> LogSearch:

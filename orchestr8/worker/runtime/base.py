@@ -208,6 +208,7 @@ class LogOptions(msgspec.Struct, frozen=True, kw_only=True):
     limit_bytes: int | None = None
     tail_bytes: int | None = None
     marks_end: bool = False
+    poll_seconds: float = 0.1
 
 
 class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):

@@ -81,7 +81,6 @@ def inode(file: Path) -> int | None:
 # -- reading --------------------------------------------------------------------------------------------
 
 _READ_BYTES = 64 * 1024
-_POLL_SECONDS = 0.1
 _FOLLOW_POLL_SECONDS = 0.03  # shorter, because a person watches the output
 _ENTRY_BYTES_MAX = 64 * 1024  # conmon cuts lines at 8 KiB; anything longer is not one of its entries
 
@@ -111,7 +110,7 @@ async def read_log(
                 marks_end = False
                 yield b""
             else:
-                with trio.move_on_after(_POLL_SECONDS):
+                with trio.move_on_after(options.poll_seconds):
                     await wait_ended()
                     ended = True
     finally:

@@ -4,7 +4,8 @@ Root, the Debian packages of the Makefile, and a machine that does nothing else.
 neither the scheduler nor a second node helps; beside them stands bare Podman on the same worker. Parts: links (network
 set-up of a pod), starts (pods a second), memory (a worker with 0, 50 and 110 pods), rules (how soon a change of one
 Service takes packets), requests (through a Service and to the pod directly), moves (a load balancer's address), names
-(the cluster's DNS asked by a pod), policies (how soon a change of network policies is in force).
+(the cluster's DNS asked by a pod), policies (how soon a change of network policies is in force), records (a day
+of usage, a search in a log).
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from pathlib import Path
 from tests.bench import machine, pods
 from tests.bench.client import Way
 from tests.bench.figures import Figure
-from tests.bench.node import links, memory, names, policies, services, starts
+from tests.bench.node import links, memory, names, policies, records, services, starts
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("links", "rules", "requests", "names", "policies", "moves", "starts", "memory")
+_PARTS = ("links", "rules", "requests", "names", "policies", "records", "moves", "starts", "memory")
 
 
 def with_one_worker(run: Run, repetitions: int) -> list[str]:
@@ -65,6 +66,7 @@ def main() -> int:
     run.part("requests", lambda: services.requests(4 * repetitions, 1.0))
     run.part("names", lambda: names.measure(repetitions))
     run.part("policies", lambda: policies.measure(repetitions))
+    run.part("records", lambda: records.measure(repetitions))
     if run.wants("moves"):
         run.cluster("a cluster that moves an address", lambda: with_addresses(run, repetitions))
     if run.wants("starts", "memory"):

@@ -20,7 +20,7 @@ export async function followLogs(namespace, query, take, signal) {
     if (seen.has("live") && query.previous) return take({ type: "end" });
     try {
       // A browser does not tell why a WebSocket was refused. The same request for no lines does.
-      if (!seen.size) await api.get(address({ tailLines: "0" }), { signal });
+      if (!seen.size) await (await api.fetch(address({ tailLines: "0" }), { signal })).body.cancel();
     } catch (error) {
       if (error.status >= 400 && error.status < 429) return take({ type: "end", error });
     }

@@ -8,6 +8,7 @@ const RANGES = { 60: "1 hour", 360: "6 hours", 1440: "24 hours" };
 const TABLE_ROWS = 12;
 const HEIGHT = 100;
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
+const DAY_AND_CLOCK = new Intl.DateTimeFormat("en-GB", { weekday: "short", hour: "2-digit", minute: "2-digit" });
 export const SERIES = {
   cpuCores: { title: "CPU", format: cores },
   memoryBytes: { title: "Memory", format: bytes },
@@ -42,10 +43,13 @@ export function usageGraphs(path, capacities, signal) {
   });
   const draw = () => {
     for (const button of buttons) button.ariaPressed = Number(button.value) === minutes;
-    const shown = Object.keys(capacities).map((name) => ({ ...SERIES[name], values: item[name]?.slice(-minutes) ?? [], capacity: capacities[name] }));
-    const timeOf = (index) => item.start && CLOCK.format(1000 * (item.start + 60 * (item.cpuCores.length - minutes + index)));
+    // What is younger than the range fills the width all the same: the axis tells since when.
+    const all = item.cpuCores ?? [], measuredMinutes = all.length - all.findIndex((value) => value !== null);
+    const count = Math.min(minutes, TABLE_ROWS * Math.ceil(measuredMinutes / TABLE_ROWS));
+    const shown = Object.keys(capacities).map((name) => ({ ...SERIES[name], values: item[name]?.slice(-count) ?? [], capacity: capacities[name] }));
+    const timeOf = (index) => (count > 720 ? DAY_AND_CLOCK : CLOCK).format(1000 * (item.start + 60 * (all.length - count + index)));
     fill(graphs, shown.map((series) => graph(series, timeOf)));
-    fill(numbers, asTable(shown, minutes, timeOf));
+    fill(numbers, asTable(shown, count, timeOf));
     fill(why, item.unknown && `Unknown: ${item.unknown}`);
   };
   const refresh = async (isFirst) => {
@@ -70,7 +74,7 @@ function graph({ title, format, values, capacity }, timeOf) {
   const cursor = h("span", { class: "cursor", hidden: true });
   const onpointermove = ({ clientX }) => {
     const { left, width } = plot.getBoundingClientRect(), share = Math.min(1, Math.max(0, (clientX - left) / width));
-    const index = Math.round(share * (values.length - 1));
+    const index = Math.min(values.length - 1, Math.floor(share * values.length));
     [cursor.hidden, cursor.style.left] = [false, `${100 * share}%`];
     if (values.length) fill(readout, `${timeOf(index)}: ${format(values[index])}`);
   };
@@ -90,11 +94,13 @@ function picture(values, top, attributes) {
   const runs = [[]]; // of values in a row that are known
   values.forEach((value, x) => (value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))])));
   const drawn = runs.filter((run) => run.length);
-  const points = (run) => [...run, run.at(-1)].map(([x, y]) => `${x} ${y.toFixed(1)}`).join("L"); // one alone is a dot
+  // A run reaches from the start of its first interval to the end of its last, so that one value alone has a width.
+  const edges = (run) => [[run[0][0] - 0.5, run[0][1]], ...run, [run.at(-1)[0] + 0.5, run.at(-1)[1]]];
+  const points = (run) => edges(run).map(([x, y]) => `${x} ${y.toFixed(1)}`).join("L");
   return svg(
     "svg",
-    { viewBox: `0 0 ${Math.max(1, values.length - 1)} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes },
-    svg("path", { class: "area", d: drawn.map((run) => `M${run[0][0]} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join("") }),
+    { viewBox: `-0.5 0 ${Math.max(1, values.length)} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes },
+    svg("path", { class: "area", d: drawn.map((run) => `M${run[0][0] - 0.5} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join("") }),
     svg("path", { class: "line", d: drawn.map((run) => `M${points(run)}`).join("") }),
   );
 }

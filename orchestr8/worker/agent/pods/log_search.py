@@ -26,7 +26,7 @@ from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import ContainerNotFound, ContainerPhase, LogOptions
 
-_LOOK_SECONDS = 0.25  # for new containers, while somebody follows
+_LOOK_SECONDS = 0.25  # for new containers and lines, while somebody follows: there may be a hundred logs
 _MICROSECOND = 1e-6
 
 
@@ -73,7 +73,7 @@ class _Search:
             for log in logs:
                 nursery.start_soon(self._read, log, self._merger.add(is_behind=True))
             nursery.start_soon(self._merger.run, self._send, lambda: self._stream.send({"live": True}))
-            if self._search.follow and not self._search.previous:
+            if self._search.follow:
                 await self._follow(nursery)
             self._merger.finish()
 
@@ -166,8 +166,14 @@ class _Search:
         if tail_lines is not None and (log.source.deleted or (tail_lines and (search.match or search.level))):
             # Counting first reads the log twice, but holds none of it in memory.
             tail_lines, skipped = None, max(await self._count(log, since, moment) - tail_lines, 0)
-        follow = search.follow and not search.previous
-        options = LogOptions(follow=follow, marks_end=True, tail_lines=tail_lines, since=moment, timestamps=True)
+        options = LogOptions(
+            follow=search.follow,
+            marks_end=True,
+            poll_seconds=_LOOK_SECONDS,
+            tail_lines=tail_lines,
+            since=moment,
+            timestamps=True,
+        )
         reader = LineReader(search, log.source.pod, log.source.container, since)
         async with log.open(options) as pieces:
             async for piece in pieces:

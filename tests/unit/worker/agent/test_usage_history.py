@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import random
-import tracemalloc
 
 import pytest
-import trio
 
 from orchestr8.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
+from tests.bench.node.records import POD_BYTES, pod_bytes
 from tests.fakes.host import GIB, FakeHost
 from tests.unit.worker.agent.world import pod
 
@@ -42,25 +41,7 @@ def test_a_ring_never_shows_a_value_at_another_minute_than_its_own():
 
 
 async def test_a_day_of_a_pod_takes_at_most_12_kb_of_memory_and_disk_together():
-    async def cost(pods):
-        host, chance = FakeHost(), random.Random(1)
-        made = [pod(f"p{number}", uid=f"{number:036}") for number in range(pods)]
-        assignments = Assignments(objects={("Pod", "default", each.metadata.name): each for each in made})
-        history = UsageHistory(host, Clock(0.0), lambda: assignments)
-        for minute in range(NOW, NOW + 1500):  # values that do not compress
-            used = [(each.metadata.uid, [("main", chance.getrandbits(33), chance.getrandbits(33))]) for each in made]
-            history.add({"at": minute * 60, "cpu_nanocores": 1, "memory_bytes": 1, "pods": used}, 1)
-        with trio.move_on_after(0):
-            await history.save_periodically()
-        again = UsageHistory(host, Clock(0.0), lambda: assignments)
-        tracemalloc.start()
-        await again.load()
-        memory_bytes, _ = tracemalloc.get_traced_memory()
-        tracemalloc.stop()
-        return memory_bytes + len(host.saved[FILE])
-
-    few = await cost(1)
-    assert 6_000 < (await cost(11) - few) / 10 <= 12_000
+    assert 6_000 < await pod_bytes() <= POD_BYTES
 
 
 async def test_the_ring_of_a_pod_goes_with_it_and_a_damaged_file_is_an_empty_history():

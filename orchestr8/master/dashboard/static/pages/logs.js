@@ -43,5 +43,5 @@ function chooser(page, namespace, current, lists, selector) {
   const choices = [option("", "The whole namespace"), [...new Set([...workloads, current])].filter(Boolean).map((each) => option(each))];
   const pods = h("select", { value: current || "", onchange: () => show(namespace, pods.value) }, choices);
   const labels = h("input", { value: selector ?? "", placeholder: "app=web", spellcheck: false, onchange: () => show(namespace, "", labels.value.trim()) });
-  return h("div", { class: "log-filters choice" }, field("In namespace", namespaces), field("Pods of", pods), !current && field("With labels", labels));
+  return h("div", { class: "log-filters choice" }, namespace !== page.namespace && field("In namespace", namespaces), field("Pods of", pods), !current && field("With labels", labels));
 }

@@ -8,6 +8,7 @@ import { timeline } from "../timeline.js";
 import { cores, SERIES, sparkline, usageGraphs } from "../usage_graph.js";
 
 const RESOURCES = { cpuCores: "cpu", memoryBytes: "memory", diskBytes: "ephemeral-storage" };
+const TROUBLE = /Pressure$|Unavailable$/; // the conditions that should not hold
 const ROLE = "node-role.kubernetes.io/";
 
 export default function (page) {
@@ -148,7 +149,8 @@ const PODS = [
 function toneOfCondition({ type, status: holds }) {
   if (holds !== "True" && holds !== "False") return "unknown";
   if (type === "Ready") return holds === "True" ? "ok" : "bad";
-  return /Pressure$|Unavailable$/.test(type) ? (holds === "True" ? "warn" : "ok") : "idle";
+  if (TROUBLE.test(type)) return holds === "True" ? "warn" : "ok";
+  return holds === "True" ? "ok" : type === "TrafficEncrypted" ? "idle" : "warn";
 }
 
 function readiness(node) {
@@ -161,7 +163,7 @@ function isSilent(node) {
 
 function statesOf(node) {
   const ready = { True: ["ok", "ready"], False: ["bad", "not ready"] }[readiness(node)] ?? ["unknown", "unknown"];
-  const troubles = (node.status?.conditions ?? []).filter((each) => toneOfCondition(each) === "warn");
+  const troubles = (node.status?.conditions ?? []).filter((each) => TROUBLE.test(each.type) && each.status === "True");
   return [status(...ready), node.spec?.unschedulable && status("idle", "cordoned"), troubles.map(({ type }) => status("warn", type))];
 }
 
