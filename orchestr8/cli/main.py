@@ -48,6 +48,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "replace": ("create", "Replace whole objects by those in files"),
         "diff": ("diff", "Show what apply would change, or what a revision has changed"),
         "revert": ("history", "Bring back an earlier version of an object, or a deleted one"),
+        "source": ("source", "Keep objects as the manifests in a git repository say"),
         "compose": ("compose", "Run a Compose or Swarm stack file, or convert it"),
         "api-resources": ("api_resources", "List the kinds that the cluster serves"),
         "api-versions": ("api_resources", "List the API versions that the cluster serves"),

@@ -35,7 +35,7 @@ from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.apiserver.verbs import ingress_certificates, pod_questions, problems, workload_revisions
+from orchestr8.master.apiserver.verbs import edit, ingress_certificates, pod_questions, problems, workload_revisions
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
 from orchestr8.master.audit_log import AuditLog, open_log
 from orchestr8.master.audit_search import AuditSearch
@@ -64,6 +64,9 @@ from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.protocols import OtherMasters
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
+from orchestr8.master.sources import route as sources
+from orchestr8.master.sources.git import ReadCommit, read_commit
+from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.state_lock import exclusive_state
 from orchestr8.master.storage_migration import run_migrations
 from orchestr8.master.store_health import record_store_events
@@ -123,6 +126,7 @@ class MasterContext:
     instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
     key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
     inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
+    read_commit: ReadCommit | None = None  # None: no git source is run
     deliver: Deliver | None = None  # None: nobody is notified of problems
     history: EncryptedDisk | None = None  # None: the history reaches only as far back as watches do
 
@@ -174,6 +178,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 Instruments.of(settings.master.name, master=settings.master),
                 key_folder=tls,
                 inbox=Inbox(MASTER),
+                read_commit=read_commit,
                 deliver=deliver,
                 history=EncryptedDisk(history, keys),
             )
@@ -249,6 +254,9 @@ async def serve_master(
             "usage": usage_history.answer,
             "session": sessions.answer,
             "live": live.answer,
+            "edit": edit.answer,
+            "sources": sources.answer,
+            "wake": sources.wake,
             "whatif": WhatIf(settings.network.cluster_cidr).answer,
             "why": pod_questions.why,
             "reach": pod_questions.reach,
@@ -335,6 +343,8 @@ def _controllers(
             )
             nursery.start_soon(run_rotations, keeper, nodes.workers)
             nursery.start_soon(run_migrations, leadership, deps)
+            if context.read_commit is not None:
+                nursery.start_soon(run_sources, leadership, deps, context.read_commit)
             nursery.start_soon(own_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:

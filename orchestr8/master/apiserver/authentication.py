@@ -29,6 +29,7 @@ _AUTHENTICATION = "authentication.k8s.io"
 AUTHENTICATED, UNAUTHENTICATED = "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
 SESSION = "Session"  # the scheme of an Authorization header with a session's key
+WAKE_PATH = "/orchestr8/v1/wake/"  # for git servers, whose webhooks have a token in their query (master/sources/)
 _PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/version/"})  # for load balancers and probes
 
 
@@ -60,7 +61,7 @@ def authenticate(
         return with_default_group(Identity(name, groups))
     if request.certificate is None and request.path in _PUBLIC_PATHS and request.method in ("GET", "HEAD"):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
-    if is_dashboard_path(request.path):
+    if is_dashboard_path(request.path) or request.path.startswith(WAKE_PATH):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
     raise Unauthenticated("Unauthorized")
 

@@ -11,12 +11,14 @@ import msgspec
 
 from orchestr8.api.manifest_text import Manifest
 from orchestr8.api.patch import APPLY_PATCH
+from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.errors import BadRequest, Cause
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Identity, Query, Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
+from orchestr8.store.view import View
 
 Document = dict[str, Any]
 SendRequest = Callable[[str, str, str, bytes, str], Awaitable[AnyResponse]]  # as Call.api
@@ -109,3 +111,9 @@ def path_of(target: ResourceTarget) -> str:
     namespace = f"namespaces/{target.namespace}" if target.namespace else ""
     parts = ("apis" if kind.group else "api", kind.api_version, namespace, kind.plural, target.name, target.subresource)
     return "/" + "/".join(filter(None, parts))
+
+
+def is_autoscaled(view: View, target: ResourceTarget) -> bool:
+    """Return whether an autoscaler sets the replicas of this workload."""
+    scaled = (each.spec.scale_target_ref for each in view.list(HorizontalPodAutoscaler, target.namespace))
+    return any((each.kind, each.name) == (target.kind.kind, target.name) for each in scaled)

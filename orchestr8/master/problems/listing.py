@@ -5,7 +5,17 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Callable, Iterable
 
-from orchestr8.master.problems import ageing, cluster, newer_images, nodes, notifications, proxies, upgrade, workloads
+from orchestr8.master.problems import (
+    ageing,
+    cluster,
+    newer_images,
+    nodes,
+    notifications,
+    proxies,
+    sources,
+    upgrade,
+    workloads,
+)
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -19,6 +29,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.waiting_claims,
     cluster.cluster_problems,
     workloads.stuck_rollouts,
+    sources.failing_sources,
     proxies.nodes_without_haproxy,
     proxies.ending_certificates,
     notifications.failing_channels,

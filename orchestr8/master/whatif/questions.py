@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 import msgspec
-import trio
 
 from orchestr8 import limits
 from orchestr8.api import kinds, manifest_text
@@ -17,10 +16,10 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.apiserver.object_client import ObjectClient, Refused
+from orchestr8.master.apiserver.object_client import ObjectClient, Refused, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.disruption import budgets_for, current_status
 from orchestr8.master.controllers.node_lifecycle import is_mass_failure
@@ -169,8 +168,7 @@ async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Ident
     client, scale = _as_administrator(trial, caller), msgspec.structs.replace(target, subresource="scale")
     replicas = (await client.request("GET", scale))["spec"].get("replicas", 0) + question.replicas
     await client.request("PATCH", scale, {"spec": {"replicas": replicas}}, MERGE_PATCH)
-    scaled = (each.spec.scale_target_ref for each in trial.view().list(HorizontalPodAutoscaler, target.namespace))
-    if any((each.kind, each.name) == (target.kind.kind, target.name) for each in scaled):
+    if is_autoscaled(trial.view(), target):
         findings.notes.append(f"An autoscaler sets the replicas of {target.name}, and would change their number again")
     await trial.settle()
 
@@ -181,7 +179,7 @@ async def manifests_of(question: Apply) -> list[Manifest]:
         {"apiVersion": "v1", "kind": "List", "items": question.objects}
     )
     try:
-        manifests = await trio.to_thread.run_sync(manifest_text.parse, text, "manifest")
+        manifests = await run_in_thread_if_large(len(text), lambda: manifest_text.parse(text, "manifest"))
     except manifest_text.ManifestError as error:
         raise BadRequest(error.message) from error
     if not 0 < len(manifests) <= limits.WHATIF_OBJECTS:

@@ -78,6 +78,7 @@ LINES = {
     "status": "status",
     "doctor": "doctor --all",
     "dashboard": "dashboard pod/web",
+    "source": "source list",
     "whatif": "whatif drain w1",
     "drain": "drain w1",
     "cordon": "cordon w1",

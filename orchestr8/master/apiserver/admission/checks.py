@@ -30,10 +30,10 @@ from orchestr8.master import pod_admission, service_accounts, settings
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
+from orchestr8.master.apiserver.admission.leader_records import check_leader_records
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.admission.trust import check_trust
 from orchestr8.master.apiserver.admission.unsupported import check_unsupported
-from orchestr8.master.apiserver.admission.upgrade_record import check_upgrade_record
 from orchestr8.master.apiserver.authorization import requesting_node
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -259,7 +259,7 @@ CHECKS: tuple[Check, ...] = (
     _check_certificate_request,
     check_trust,
     check_admin_access,
-    check_upgrade_record,
+    check_leader_records,
     _check_host_addresses,
     _check_limit_ranges,
     _check_node_restriction,

@@ -1,8 +1,11 @@
-"""Whoever may write ConfigMaps still cannot direct an upgrade."""
+"""Whoever may write ConfigMaps still cannot direct an upgrade, or let a git source act as somebody else."""
 
 from __future__ import annotations
 
+import pytest
+
 from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.sources.record import key_of
 from orchestr8.master.upgrade.record import KEY
 from tests.unit.master.apiserver.local_api import Api
 
@@ -10,18 +13,19 @@ RBAC = "/apis/rbac.authorization.k8s.io/v1"
 PATH = f"/api/v1/namespaces/{KEY.namespace}/configmaps"
 
 
-async def test_only_administrators_write_the_record() -> None:
+@pytest.mark.parametrize("name", [KEY.name, key_of("shop", "web").name])
+async def test_only_administrators_write_the_record(name: str) -> None:
     api, anna = Api(), ClientCertificate("anna", ())
     await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": KEY.namespace}})
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}
     await api.made("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "maps"}, "rules": [rule]})
     binding = {"roleRef": {"kind": "ClusterRole", "name": "maps"}, "subjects": [{"kind": "User", "name": "anna"}]}
     await api.made("POST", f"{RBAC}/clusterrolebindings", {"metadata": {"name": "maps"}, **binding})
-    record = {"metadata": {"name": KEY.name}}
+    record = {"metadata": {"name": name}}
     assert (await api.call("POST", PATH, {"metadata": {"name": "other"}}, who=anna)).status == 201
     assert (await api.call("POST", PATH, record, who=anna)).status == 403
     await api.made("POST", PATH, record)
-    assert (await api.call("PUT", f"{PATH}/{KEY.name}", {**record, "data": {"a": "b"}}, who=anna)).status == 403
-    assert (await api.call("DELETE", f"{PATH}/{KEY.name}", who=anna)).status == 403
+    assert (await api.call("PUT", f"{PATH}/{name}", {**record, "data": {"a": "b"}}, who=anna)).status == 403
+    assert (await api.call("DELETE", f"{PATH}/{name}", who=anna)).status == 403
     await api.call("DELETE", PATH, who=anna)
-    assert (await api.call("GET", f"{PATH}/{KEY.name}", who=anna)).status == 200
+    assert (await api.call("GET", f"{PATH}/{name}", who=anna)).status == 200

@@ -1,0 +1,24 @@
+"""Keep everybody but administrators from writing the ConfigMaps that tell the leader what to do."""
+
+from __future__ import annotations
+
+from orchestr8.errors import Forbidden
+from orchestr8.master.apiserver.admission.context import AdmissionRequest
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.sources.record import PREFIX
+from orchestr8.master.upgrade.record import KEY
+
+
+def check_leader_records(request: AdmissionRequest) -> tuple[str, ...]:
+    target = request.target
+    if target.namespace != KEY.namespace or target.kind.name != KEY.kind:
+        return ()
+    if request.name == KEY.name:
+        power = "it directs upgrades"
+    elif request.name.startswith(PREFIX):
+        power = "it says with whose rights a git source is applied"
+    else:
+        return ()
+    if not is_admin(request.context.identity, request.view):
+        raise Forbidden(f'configmaps "{request.name}" is forbidden: {power}, which only administrators may')
+    return ()

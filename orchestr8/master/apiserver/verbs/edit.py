@@ -1,0 +1,127 @@
+"""Turn an object into the text of the edit form and back, by ordinary requests with the caller's rights.
+
+GET  /orchestr8/v1/edit?path=PATH[&whole=true]   -> {text, resourceVersion}
+POST /orchestr8/v1/edit[?dryRun=All]             an ``Edit`` -> {before, after, object, warnings}
+"""
+
+from __future__ import annotations
+
+import base64
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from orchestr8.api import manifest_text, yaml_values
+from orchestr8.api.authored import authored_part, with_server_part
+from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.object_client import Document, ObjectClient, Refused
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget, resource_target
+from orchestr8.master.apiserver.versions.catalog import KindCatalog
+
+_MANAGER = "orchestr8-edit"
+_ATTEMPTS = 5
+
+
+class Edit(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """Holds what the user has written: for the object at ``path``, or else for a new one in ``namespace``.
+
+    ``base`` is the text that the object had at ``resource_version``. A newer version with the same text, such as a new
+    status makes, is no conflict.
+    """
+
+    text: str
+    path: str = ""
+    namespace: str = "default"
+    resource_version: str = ""
+    base: str = ""
+
+
+async def answer(deps: ApiDeps, call: Call) -> Response:
+    """Raises BadRequest, Conflict, NotFound, and what the API refuses the requests with."""
+    client, query = ObjectClient(deps, call.api), call.request.query
+    if call.rest or call.request.method not in ("GET", "POST"):
+        raise NotFound(NO_SUCH_RESOURCE)
+    if call.request.method == "GET":
+        live = await client.request(
+            "GET", _target(deps, query.text("path")), resourceVersion=query.text("resourceVersion")
+        )
+        text = await _text(live, whole=query.flag("whole"))
+        return Response(
+            body=msgspec.json.encode({"text": text, "resourceVersion": live["metadata"]["resourceVersion"]})
+        )
+    edit = call.request.json(Edit)
+    options = {"dryRun": query.text("dryRun"), "fieldManager": _MANAGER}
+    manifest = await run_in_thread_if_large(len(edit.text), partial(_only_object, edit.text))
+    edited = _target(deps, edit.path) if edit.path else None
+    target, document = client.place(manifest, edited.namespace if edited is not None else edit.namespace)
+    if edited is None:
+        before, written = "", await client.create(target, authored_part(document), **options)
+    elif (target.key, target.kind.api_version) != (edited.key, edited.kind.api_version):
+        raise BadRequest("apiVersion, kind, name and namespace identify the object and cannot be changed")
+    else:
+        before, written = await _replace(client, target, document, edit, options)
+    result = {"before": before, "after": await _text(written), "object": written, "warnings": client.warnings}
+    return Response(body=msgspec.json.encode(result))
+
+
+async def _replace(
+    client: ObjectClient, target: ResourceTarget, document: Document, edit: Edit, options: dict[str, str]
+) -> tuple[str, Document]:
+    """Return the text that the object had, and the object that has replaced it."""
+    for _ in range(_ATTEMPTS):
+        live = await client.request("GET", target)
+        before = await _text(live)
+        if edit.resource_version != live["metadata"]["resourceVersion"] and before != edit.base:
+            break
+        try:
+            whole = with_server_part(document, live)
+            return before, await client.request("PUT", target, whole, fieldValidation="Strict", **options)
+        except Refused as refusal:
+            if refusal.status != 409:
+                raise
+    raise Conflict(f'{target.resource} "{target.name}" was changed by somebody else since you opened it')
+
+
+def _target(deps: ApiDeps, path: str) -> ResourceTarget:
+    target = resource_target(path, partial(KindCatalog().find, deps.store.view()))
+    if target is None or not target.name or target.subresource:
+        raise BadRequest("path: give the API path of one object, such as /api/v1/namespaces/default/services/web")
+    return target
+
+
+def _only_object(text: str) -> manifest_text.Manifest:
+    try:
+        manifests = manifest_text.parse(text.encode(), "line")
+    except manifest_text.ManifestError as error:
+        raise BadRequest(error.message.replace("line:", "line ", 1).removeprefix("line  ")) from error
+    if len(manifests) != 1:
+        raise BadRequest(f"the text has {len(manifests)} objects: give one, or apply a file with `orchestr8 apply`")
+    if not isinstance(manifests[0].document["metadata"].get("annotations") or {}, dict):
+        raise BadRequest("metadata.annotations: give a map of keys to texts")
+    return manifests[0]
+
+
+async def _text(document: Document, *, whole: bool = False) -> str:
+    if whole:
+        shown = {**document, "metadata": {k: v for k, v in document["metadata"].items() if k != "managedFields"}}
+    else:
+        shown = _readable(authored_part(document))
+    return await run_in_thread_if_large(len(msgspec.json.encode(shown)), partial(yaml_values.dump, shown))
+
+
+def _readable(document: Document) -> Document:
+    """Return a Secret with the values that are text under ``stringData``, and any other object as it is."""
+    if (document.get("apiVersion"), document.get("kind")) != ("v1", "Secret"):
+        return document
+    texts: dict[str, Any] = {}
+    for key, value in (document.get("data") or {}).items():
+        with suppress(UnicodeDecodeError):
+            texts[key] = base64.b64decode(value).decode()
+    binary = {key: value for key, value in (document.get("data") or {}).items() if key not in texts}
+    return {name: item for name, item in {**document, "data": binary, "stringData": texts}.items() if item != {}}

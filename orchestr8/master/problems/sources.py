@@ -1,0 +1,22 @@
+"""Find the git sources whose last run has failed. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+
+from orchestr8.master.sources.record import all_sources
+from orchestr8.problems import Problem, hurts_of
+from orchestr8.store.view import View
+
+
+def failing_sources(view: View, now: dt.datetime) -> Iterator[Problem]:
+    for source in all_sources(view):
+        if source.status.error:
+            yield Problem(
+                reason="SourceFailed",
+                cause=source.status.error,
+                hurts=hurts_of("source", source.namespace, source.name),
+                remedy=source.status.remedy,
+                since=source.status.failing_since,
+            )

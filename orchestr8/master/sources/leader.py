@@ -1,0 +1,134 @@
+"""Run each source while this master leads: at its interval, and when somebody has asked for it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.clock import to_seconds
+from orchestr8.errors import Conflict, Expired, Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.protocols import TransactionProposer
+from orchestr8.master.sources import record
+from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
+from orchestr8.master.sources.sync import Synchronizer
+from orchestr8.store.view import View
+
+_ACCOUNT = "system:serviceaccount:"
+
+
+@dataclass(slots=True)
+class _Task:
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    woken: trio.Event = field(default_factory=trio.Event)
+
+
+async def run_sources(leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit) -> None:
+    """Keep a task for each source, until cancelled. One that is removed or added anew is stopped at once."""
+    tasks: dict[str, _Task] = {}  # by the source's id
+    running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
+
+    async def follow(source: Source, task: _Task) -> None:
+        runner = _Runner(leadership, deps, source, read_commit)
+        with task.scope:
+            while True:
+                async with running:
+                    await runner.run_once()
+                await trio.sleep(limits.SOURCE_PAUSE_SECONDS)
+                task.woken = trio.Event()
+                with trio.move_on_after(source.spec.every_seconds - limits.SOURCE_PAUSE_SECONDS):
+                    if not _is_asked_for(record.read(deps.store.view(), source.key)):
+                        await task.woken.wait()
+
+    async with trio.open_nursery() as nursery:
+        while True:
+            view = deps.store.view()
+            sources = {each.id: each for each in record.all_sources(view)}
+            for gone in [each for each in tasks if each not in sources]:
+                tasks.pop(gone).scope.cancel()
+            for source in sources.values():
+                if source.id not in tasks:
+                    nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()))
+                elif _is_asked_for(source):
+                    tasks[source.id].woken.set()
+            with contextlib.suppress(Expired):
+                async with deps.store.watch(view.revision, record.TOPIC) as changes:
+                    async for batch in changes:
+                        if any(each.key.name.startswith(record.PREFIX) for each in batch):
+                            break
+
+
+def _is_asked_for(source: Source | None) -> bool:
+    return source is not None and source.requested > source.status.answered
+
+
+class _Runner:
+    """Runs one source, and writes its status."""
+
+    def __init__(self, leadership: TransactionProposer, deps: ApiDeps, source: Source, read_commit: ReadCommit) -> None:
+        self._leadership = leadership
+        self._deps = deps
+        self._source = source
+        self._synchronizer = Synchronizer(deps, source, read_commit)
+
+    async def run_once(self) -> None:
+        """Run the source. Users write repositories, so what triggers a bug here must not end leader after leader."""
+        source = self._current()
+        if source is None:
+            return
+        try:
+            status = await self._outcome(source)
+        except SourceFailure as failure:
+            status = self._failed(failure)
+        except Exception as error:  # noqa: BLE001 - see the docstring
+            get_logger().error("source not run", source=source.full_name, exc_info=error)
+            cause = error.message if isinstance(error, Orchestr8Error) else "an internal error occurred"
+            status = self._failed(SourceFailure(cause, "journalctl -u orchestr8-master  # on the leading master"))
+        since = (status.failing_since or to_seconds(self._deps.clock.now())) if status.error else None
+        answered = min(source.requested, source.status.answered + 1)
+        with contextlib.suppress(Orchestr8Error):  # the next run finds the same, and writes it
+            await self._save(lambda _: msgspec.structs.replace(status, failing_since=since, answered=answered))
+
+    async def _outcome(self, source: Source) -> SourceStatus:
+        view, owner = self._deps.store.view(), source.owner
+        if view.stored("Namespace", "", source.namespace) is None:
+            cause, remedy = "its namespace is gone", f"orchestr8 source remove {source.name} -n {source.namespace}"
+        elif source.status.stopped or self._has_lost_access(view):
+            cause = f"{owner.user}, who has added it, has lost access to the cluster"
+            remedy = f"orchestr8 source add --help  # add {source.name} again with --replace"
+        else:
+            return await self._synchronizer.run(
+                source.status, lambda objects: self._save(lambda now: msgspec.structs.replace(now, objects=objects))
+            )
+        return msgspec.structs.replace(source.status, error=cause, remedy=remedy, stopped=True)
+
+    def _has_lost_access(self, view: View) -> bool:
+        owner = self._source.owner
+        if not owner.user.startswith(_ACCOUNT):
+            return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
+        account = view.stored("ServiceAccount", *owner.user.removeprefix(_ACCOUNT).partition(":")[::2])
+        return account is None or owner.uid not in ("", account.obj.metadata.uid)
+
+    def _failed(self, failure: SourceFailure) -> SourceStatus:
+        status = (self._current() or self._source).status
+        return msgspec.structs.replace(status, error=failure.cause, remedy=failure.remedy)
+
+    def _current(self) -> Source | None:
+        source = record.read(self._deps.store.view(), self._source.key)
+        return source if source is not None and source.id == self._source.id else None
+
+    async def _save(self, change: Callable[[SourceStatus], SourceStatus]) -> None:
+        """Write the changed status, unless it says the same. A request for a run may come in between."""
+        while (source := self._current()) is not None and (status := change(source.status)) != source.status:
+            changed = msgspec.structs.replace(source, status=status)
+            with contextlib.suppress(Conflict):
+                await self._leadership.propose(record.write(self._deps.store.view(), changed, self._deps.names.uid()))
+                return
+            await trio.sleep(0.1)

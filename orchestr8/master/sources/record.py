@@ -1,0 +1,182 @@
+"""Define a git source and how its last run went, and check what users give of one. Pure.
+
+Each is JSON in a ConfigMap of kube-system, which only administrators may write, because it names the user with whose
+rights the leader acts. A kind of its own would need a feature level. Masters of two versions read it: add fields, but
+change none.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from collections.abc import Iterator
+from typing import Annotated
+
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.api import codec
+from orchestr8.api.config import ConfigMap
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.errors import BadRequest
+from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
+from orchestr8.store.view import View
+
+TOPIC = Key("ConfigMap", "kube-system", "")
+PREFIX = "orchestr8-source."
+_FIELD = "source.json"
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
+_HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
+_USER = r"[A-Za-z0-9_][A-Za-z0-9._-]*@"
+_PATH = r"[A-Za-z0-9_~/.][A-Za-z0-9._~/+%@-]*"
+_URL = re.compile(rf"(?:https?://|ssh://(?:{_USER})?){_HOST}(?::[0-9]{{1,5}})?/{_PATH}|{_USER}{_HOST}:{_PATH}")
+_BRANCH = re.compile(r"(?!.*(?:\.\.|//|/\.))\w[\w./+@#-]*(?<![./])")
+Text = Annotated[str, msgspec.Meta(max_length=512)]
+
+
+class SourceFailure(Exception):
+    """Says why a run of a source failed, and what mends that."""
+
+    def __init__(self, cause: str, remedy: str) -> None:
+        super().__init__(cause)
+        self.cause = cause
+        self.remedy = remedy
+
+
+class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Says what to read. Without ``branch`` it is the repository's default; ``secret`` is in the source's namespace."""
+
+    url: Text
+    branch: Text = ""
+    path: Text = ""
+    every_seconds: Annotated[int, msgspec.Meta(ge=limits.SOURCE_EVERY_SECONDS_MIN, le=limits.SECONDS_MAX)] = 60
+    secret: Text = ""
+
+    @property
+    def is_ssh(self) -> bool:
+        return not self.url.startswith(("http://", "https://"))
+
+
+class Owner(msgspec.Struct, frozen=True):
+    """Names who has added a source, and when."""
+
+    user: str
+    groups: tuple[str, ...]
+    uid: str
+    since: dt.datetime
+
+
+class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
+    """Names an object that the source has written, or is about to."""
+
+    api_version: str
+    kind: str
+    namespace: str
+    name: str
+
+
+class Drift(msgspec.Struct, frozen=True):
+    """Says how somebody had changed an object, which was put back ``at`` that time."""
+
+    kind: str
+    namespace: str
+    name: str
+    change: str
+    at: dt.datetime
+
+
+class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Holds what the leader has found. It is written only when it changes, so it has no time of the last look.
+
+    ``commit`` is the last one that was applied whole. ``answered`` counts the requests for a run that were followed.
+    ``stopped``: the owner's access was withdrawn.
+    """
+
+    commit: str = ""
+    subject: str = ""
+    applied_at: dt.datetime | None = None
+    error: str = ""
+    remedy: str = ""
+    failing_since: dt.datetime | None = None
+    drift: tuple[Drift, ...] = ()
+    objects: tuple[AppliedObject, ...] = ()
+    answered: int = 0
+    stopped: bool = False
+
+
+class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Holds one source. ``id`` changes when it is added anew; ``requested`` counts the requests for a run."""
+
+    namespace: str
+    name: str
+    id: str
+    spec: SourceSpec
+    owner: Owner
+    webhook_digest: str
+    requested: int = 0
+    status: SourceStatus = SourceStatus()
+
+    @property
+    def key(self) -> Key:
+        return key_of(self.namespace, self.name)
+
+    @property
+    def full_name(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+
+def checked(name: str, spec: SourceSpec) -> SourceSpec:
+    """Return the spec with its path in one spelling. Raises BadRequest for what git could take for more than text."""
+    if not _NAME.fullmatch(name):
+        raise BadRequest(f"name {name[:80]!r}: give up to 40 lower-case letters, digits and hyphens")
+    if re.match(r"https?://[^/]*@|ssh://[^/@]*:[^/@]*@", spec.url):
+        raise BadRequest("url: it names a user or a password, which others could read: put them into a Secret")
+    if not _URL.fullmatch(spec.url):
+        raise BadRequest(f"url {spec.url[:80]!r}: give https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH")
+    if spec.branch and not _BRANCH.fullmatch(spec.branch):
+        raise BadRequest(f"branch {spec.branch[:80]!r}: give the name of a branch, such as main")
+    parts = [part for part in spec.path.split("/") if part not in ("", ".")]
+    if ".." in parts or not spec.path.isprintable():
+        raise BadRequest(f"path {spec.path[:80]!r}: give a folder or file within the repository, such as k8s")
+    if spec.secret and (not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", spec.secret) or spec.url.startswith("http://")):
+        raise BadRequest("secret: give the name of a Secret, and a URL of https or ssh: http would show it to others")
+    if spec.is_ssh and not spec.secret:
+        raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
+    return msgspec.structs.replace(spec, path="/".join(parts))
+
+
+def key_of(namespace: str, name: str) -> Key:
+    return TOPIC._replace(name=f"{PREFIX}{namespace}.{name}")
+
+
+def read(view: View, key: Key) -> Source | None:
+    """Return a source. One that somebody has garbled, or copied to another name, counts as none."""
+    config_map = view.get(ConfigMap, key.namespace, key.name)
+    try:
+        source = msgspec.json.decode(config_map.data.get(_FIELD, "") if config_map else "", type=Source)
+        checked(source.name, source.spec)
+    except (msgspec.MsgspecError, BadRequest):
+        return None
+    return source if source.key == key else None
+
+
+def all_sources(view: View) -> tuple[Source, ...]:
+    return view.derived(frozenset({TOPIC.kind}), _read_all)
+
+
+def _read_all(view: View) -> tuple[Source, ...]:
+    return tuple(filter(None, (read(view, key) for key in _keys(view))))
+
+
+def _keys(view: View) -> Iterator[Key]:
+    return (each.key for each in view.stored_list(TOPIC.kind, TOPIC.namespace) if each.name.startswith(PREFIX))
+
+
+def write(view: View, source: Source, uid: str) -> Txn:
+    """Return the transaction that stores ``source`` if its record is still as ``view`` has it."""
+    key, stored = source.key, view.stored(*source.key)
+    new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=source.owner.since)
+    record = ConfigMap(
+        metadata=stored.obj.metadata if stored else new, data={_FIELD: msgspec.json.encode(source).decode()}
+    )
+    return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))

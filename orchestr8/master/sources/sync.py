@@ -1,0 +1,236 @@
+"""Make the cluster's objects what one commit says, with the rights of the source's owner.
+
+Objects are applied on the server under the source's own field manager, and are marked with its name. One that the
+commit no longer has is deleted only after all the others were applied, and only while it still has that mark.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import msgspec
+import trio
+
+from orchestr8 import limits
+from orchestr8.api import kinds, manifest_text
+from orchestr8.api.authored import authored_part
+from orchestr8.api.config import Secret
+from orchestr8.api.manifest_text import Manifest, ManifestError
+from orchestr8.clock import to_seconds
+from orchestr8.errors import BadRequest
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.messages import Identity
+from orchestr8.master.apiserver.object_client import Document, ObjectClient, Refused, is_autoscaled
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.sources import record
+from orchestr8.master.sources.git import Commit, ReadCommit
+from orchestr8.master.sources.record import AppliedObject, Drift, Source, SourceFailure, SourceStatus
+from orchestr8.store.command import Key
+
+MARK = "orchestr8.io/source"
+_FIRST = ("Namespace", "CustomResourceDefinition")  # the others may need them
+_NEVER_PRUNED = (*_FIRST, "PersistentVolume", "PersistentVolumeClaim")  # with them goes what git never had
+_DRIFTS_KEPT = 20
+_ERRORS_SHOWN, _ERROR_CHARS = 3, 400
+_SERVED_SECONDS, _LOOK_SECONDS = 5.0, 0.1
+_MEND = "git push  # a commit that mends it"
+
+SaveObjects = Callable[[tuple[AppliedObject, ...]], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class _Placed:
+    where: str
+    target: ResourceTarget
+    document: Document
+
+    @property
+    def name(self) -> AppliedObject:
+        return AppliedObject(self.target.kind.api_version, self.target.kind.kind, *self.target.key[1:])
+
+
+class Synchronizer:
+    """Runs one source again and again. What it remembers between runs only saves work."""
+
+    def __init__(self, deps: ApiDeps, source: Source, read_commit: ReadCommit) -> None:
+        owner = source.owner
+        self._deps = deps
+        self._source = source
+        self._read_commit = read_commit
+        self._client = ObjectClient.acting_as(deps, Identity(owner.user, owner.groups, owner.uid))
+        self._commit: Commit | None = None
+        self._manifests: list[Manifest] | None = None
+        self._digests: dict[Key, bytes] = {}  # of the objects as this commit has left them
+
+    async def run(self, status: SourceStatus, save_objects: SaveObjects) -> SourceStatus:
+        """Return the status after one run. Raises SourceFailure for a commit that could not be read whole.
+
+        ``save_objects`` stores their list before new ones are written, so that the next leader can prune them.
+        """
+        commit = await self._read_commit(self._source.spec, await self._credentials(), self._commit)
+        if commit is not self._commit or self._manifests is None:
+            self._commit, self._manifests, self._digests = commit, None, {}
+            size = sum(map(len, commit.files.values()))
+            self._manifests = await run_in_thread_if_large(size, lambda: _parse(commit, self._source.spec.path))
+        errors: list[str] = []
+        first = self._place([each for each in self._manifests if each.kind in _FIRST])
+        drift = await self._apply_all(first, errors)
+        others = await self._place_when_served([each for each in self._manifests if each.kind not in _FIRST], first)
+        wanted = {each.name for each in (*first, *others)}
+        await save_objects(tuple(sorted({*status.objects, *wanted})))
+        drift += await self._apply_all(others, errors)
+        kept = set(status.objects)
+        if not errors:
+            kept = await self._prune(kept - wanted, {each.target.key for each in others}, errors)
+        status = msgspec.structs.replace(status, objects=tuple(sorted(kept | wanted)), error="", remedy="")
+        if commit.id == status.commit and drift:
+            status = msgspec.structs.replace(status, drift=(*drift, *status.drift)[:_DRIFTS_KEPT])
+        if errors:
+            more = f"; and {len(errors) - _ERRORS_SHOWN} more" if errors[_ERRORS_SHOWN:] else ""
+            cause = f"commit {commit.id[:7]}: {'; '.join(each[:_ERROR_CHARS] for each in errors[:_ERRORS_SHOWN])}{more}"
+            rights = f"orchestr8 auth can-i --list -n {self._source.namespace}  # as {self._source.owner.user}"
+            return msgspec.structs.replace(status, error=cause, remedy=rights if " cannot " in errors[0] else _MEND)
+        if commit.id == status.commit:
+            return status
+        now = to_seconds(self._deps.clock.now())
+        return msgspec.structs.replace(status, commit=commit.id, subject=commit.subject, applied_at=now, drift=())
+
+    async def _credentials(self) -> dict[str, bytes]:
+        """Return the data of the source's Secret, which its owner must still be allowed to read."""
+        source = self._source
+        if not source.spec.secret:
+            return {}
+        try:
+            target = ResourceTarget(kinds.by_class(Secret), source.namespace, source.spec.secret)
+            data = (await self._client.request("GET", target)).get("data") or {}
+        except Refused as refusal:
+            raise SourceFailure(refusal.message, "orchestr8 source add --help  # shows how to make one") from refusal
+        return {key: base64.b64decode(value) for key, value in data.items()}
+
+    def _place(self, manifests: list[Manifest]) -> list[_Placed]:
+        placed: dict[Key, _Placed] = {}
+        for manifest in manifests:
+            try:
+                target, document = self._client.place(manifest, self._source.namespace)
+            except BadRequest as error:
+                raise SourceFailure(f"{manifest.where}: {error.message}", _MEND) from error
+            if target.key in placed:
+                raise SourceFailure(f"{manifest.where}: {placed[target.key].where} has the same object", _MEND)
+            document = authored_part(document)
+            if manifest.kind not in _FIRST:  # several sources may share these
+                document["metadata"].setdefault("annotations", {})[MARK] = self._source.full_name
+            placed[target.key] = _Placed(manifest.where, target, document)
+        return list(placed.values())
+
+    async def _place_when_served(self, manifests: list[Manifest], first: list[_Placed]) -> list[_Placed]:
+        """Place the manifests. A kind that was just defined is served a moment later."""
+        has_definitions = any(each.target.kind.kind == "CustomResourceDefinition" for each in first)
+        deadline = trio.current_time() + _SERVED_SECONDS * has_definitions
+        while True:
+            try:
+                return self._place(manifests)
+            except SourceFailure:
+                if trio.current_time() >= deadline:
+                    raise
+            await trio.sleep(_LOOK_SECONDS)
+
+    async def _apply_all(self, objects: list[_Placed], errors: list[str]) -> list[Drift]:
+        """Apply what has changed since the last run, and return how it had differed."""
+        drift: list[Drift] = []
+        for each in objects:
+            await trio.lowlevel.checkpoint()
+            stored = self._deps.store.view().stored(*each.target.key)
+            before = msgspec.json.decode(stored.json) if stored is not None else None
+            if before is not None and self._digests.get(each.target.key) == _digest(before):
+                continue
+            try:
+                self._check_unclaimed(each, before)
+                change = await self._apply(each)
+            except (Refused, BadRequest) as refusal:
+                errors.append(f"{each.where}: {refusal.message}")
+                continue
+            stored = self._deps.store.view().stored(*each.target.key)
+            after = self._digests[each.target.key] = _digest(msgspec.json.decode(stored.json)) if stored else b""
+            if before is None or after != _digest(before):
+                change = change or ("deleted" if before is None else "a field was removed")
+                name = each.name
+                drift.append(Drift(name.kind, name.namespace, name.name, change, to_seconds(self._deps.clock.now())))
+        return drift
+
+    def _check_unclaimed(self, placed: _Placed, live: Document | None) -> None:
+        """Raise BadRequest for an object that another source has: the two would undo each other for ever."""
+        mark = _mark(live)
+        if mark and mark != self._source.full_name:
+            other = record.read(self._deps.store.view(), record.key_of(*mark.partition("/")[::2]))
+            if other is not None and placed.name in other.status.objects:
+                raise BadRequest("another source has this object: take it out of one of them")
+
+    async def _apply(self, placed: _Placed) -> str:
+        """Apply one object, and return which of its fields others had set. An autoscaler keeps the replicas."""
+        target, document, manager = placed.target, placed.document, f"orchestr8-source/{self._source.full_name}"
+        try:
+            await self._client.apply(target, document, manager, force=False)
+        except Refused as refusal:
+            if refusal.status != 409 or not refusal.causes:
+                raise
+            causes = refusal.causes
+        else:
+            return ""
+        view = self._deps.store.view()
+        if any(each.field == ".spec.replicas" for each in causes) and is_autoscaled(view, target):
+            document = {
+                **document,
+                "spec": {name: item for name, item in document["spec"].items() if name != "replicas"},
+            }
+        await self._client.apply(target, document, manager, force=True)
+        managers = (each.message.removeprefix("conflict with ").partition(" using ")[0] for each in causes)
+        changes = (f"{each.field.removeprefix('.')} set by {who}" for each, who in zip(causes, managers, strict=True))
+        return ", ".join(changes)[:_ERROR_CHARS]
+
+    async def _prune(self, dropped: set[AppliedObject], wanted: set[Key], errors: list[str]) -> set[AppliedObject]:
+        """Delete the objects that the commit no longer has, and return those that could not be deleted."""
+        failed: set[AppliedObject] = set()
+        for each in sorted(dropped):
+            try:
+                target = self._client.target(each.api_version, each.kind, each.namespace, each.name)
+            except BadRequest:  # its kind has gone, and so has the object
+                continue
+            stored = self._deps.store.view().stored(*target.key)
+            live = msgspec.json.decode(stored.json) if stored is not None else None
+            is_ours = live is not None and _mark(live) == self._source.full_name
+            if stored is None or not is_ours or each.kind in _NEVER_PRUNED or target.key in wanted:
+                continue
+            options = {"propagationPolicy": "Background", "preconditions": {"uid": stored.obj.metadata.uid}}
+            try:
+                await self._client.request("DELETE", target, options)
+            except Refused as refusal:
+                if refusal.status != 404:
+                    errors.append(refusal.message)
+                    failed.add(each)
+        return failed
+
+
+def _parse(commit: Commit, path: str) -> list[Manifest]:
+    try:
+        manifests = [each for name, text in commit.files.items() for each in manifest_text.parse(text, name)]
+        for each in manifests:
+            if not each.name or not isinstance(each.document["metadata"].get("annotations") or {}, dict):
+                raise ManifestError(each.where, "metadata.name is missing, or metadata.annotations is no map")
+    except ManifestError as error:
+        raise SourceFailure(f"commit {commit.id[:7]}: {error.message[:_ERROR_CHARS]}", _MEND) from error
+    if not 0 < len(manifests) <= limits.SOURCE_OBJECTS:
+        cause = f"commit {commit.id[:7]} has {len(manifests) or 'no'} objects in {path or 'any folder'}"
+        raise SourceFailure(f"{cause}, so nothing is changed", f"git push  # 1 to {limits.SOURCE_OBJECTS} objects")
+    return manifests
+
+
+def _mark(document: Document | None) -> str:
+    return str((document["metadata"].get("annotations") or {}).get(MARK, "")) if document is not None else ""
+
+
+def _digest(document: Document) -> bytes:
+    return hashlib.blake2b(msgspec.json.encode(authored_part(document), order="sorted"), digest_size=16).digest()
