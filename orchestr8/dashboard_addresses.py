@@ -25,6 +25,8 @@ def object_page(kind: str, namespace: str, name: str) -> tuple[str, ...]:
             return "pod", namespace, name
         case "node":
             return "nodes", name
+        case "source":
+            return ("sources",)
         case "service":
             return "network", namespace, name
         case "persistentvolume" | "persistentvolumeclaim":

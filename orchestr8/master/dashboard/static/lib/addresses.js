@@ -33,6 +33,7 @@ export function objectHref(kind, namespace, name) {
   kind = kind.toLowerCase();
   if (kind === "pod") return href("pod", namespace, name);
   if (kind === "node") return href("nodes", name);
+  if (kind === "source") return href("sources");
   if (kind === "service") return href("network", namespace, name);
   if (kind === "persistentvolume" || kind === "persistentvolumeclaim") return href("storage");
   return href(WORKLOADS.has(kind) ? "workloads" : "history", namespace, kind, name);

@@ -1,0 +1,178 @@
+// Edits one object as YAML. Nothing is written before the user has seen the difference, the server's dry run and what
+// would happen to pods. What was typed stays until it is saved or discarded. The server reads and writes the YAML
+// (apiserver/verbs/edit.py).
+
+import { diffView, merged } from "./diff.js";
+import { modal } from "./lib/dialog.js";
+import { action, api, failure, field, fill, h, missingRight, notice, say } from "./lib/ui.js";
+import { outcomeView, whatIf } from "./outcome.js";
+
+const EDIT = "/orchestr8/v1/edit";
+const OBJECT_PATH = /^\/(?:api|apis\/([^/]+))\/[^/]+\/(?:namespaces\/([^/]+)\/)?([^/]+)\/([^/]+)$/;
+const secretDrafts = new Map(); // a browser may write its session's storage to disk
+
+/** Shows the form above the page, and resolves to whether it has written. `path`, or else `namespace` for a new one. */
+export async function openEditor({ title = "Edit", ...subject }) {
+  const form = await editForm({ ...subject, onSaved: () => element.close("saved"), onClose: () => element.close() });
+  const element = modal(title, form, "wide editing");
+  const leave = () => element.close();
+  addEventListener("hashchange", leave);
+  await new Promise((closed) => element.addEventListener("close", closed));
+  removeEventListener("hashchange", leave);
+  return element.returnValue === "saved";
+}
+
+/** Resolves to the form. `onSaved(object)` follows the write. Without `onClose` it has no button to leave it. */
+export async function editForm({ path = "", namespace, text = "", onSaved, onClose }) {
+  const [, group = "", ...names] = OBJECT_PATH.exec(path) ?? [];
+  const [place, resource, name] = names.map((each) => decodeURIComponent(each ?? ""));
+  const need = path ? { verb: "update", group, resource, namespace: place, name } : undefined;
+  const form = new EditForm(path && decodeURIComponent(path), namespace || "default", onSaved);
+  const [opened, refusal] = await Promise.all([path ? form.read() : { text }, missingRight(need)]);
+  return form.draw(opened, need, refusal, onClose);
+}
+
+class EditForm {
+  area = h("textarea", { rows: 22, wrap: "off", spellcheck: false, autocapitalize: "off", oninput: () => this.typed() });
+  hint = h("div");
+  errors = h("div", { role: "alert" });
+  panel = h("div", { class: "stack", tabindex: -1 });
+
+  constructor(path, namespace, onSaved) {
+    Object.assign(this, { path, namespace, onSaved, draftKey: `orchestr8.draft ${path || namespace}` });
+  }
+
+  /** Resolves to the object's {text, resourceVersion}. With `isStale`, also while there is no quorum. */
+  read(isStale = true) {
+    return api.get(`${EDIT}?${new URLSearchParams({ path: this.path, resourceVersion: isStale ? "0" : "" })}`);
+  }
+
+  draw(opened, need, refusal, onClose) {
+    const draft = !refusal && (secretDrafts.get(this.draftKey) ?? JSON.parse(sessionStorage.getItem(this.draftKey)));
+    const discard = () => {
+      this.show(opened, opened.text);
+      this.area.focus();
+    };
+    this.reviewButton = action("Review", { need, primary: true, run: () => this.attempt(() => this.review()) });
+    this.saveButton = action(this.path ? "Save" : "Create", { need, primary: true, run: () => this.attempt(() => this.save()) });
+    this.area.readOnly = Boolean(refusal);
+    this.show(draft ? draft.base : opened, draft ? draft.text : opened.text);
+    if (refusal) fill(this.hint, notice("warn", refusal));
+    if (draft) {
+      const button = h("button", { type: "button", onclick: discard }, "Discard it");
+      fill(this.hint, notice("busy", h("div", { class: "row" }, "This is the text that you had not saved.", button)));
+    }
+    const about = this.path ? "What the server sets itself is left out." : `Without a namespace, it goes into ${this.namespace}.`;
+    const close = onClose && h("button", { type: "button", onclick: onClose }, "Close");
+    return h(
+      "div",
+      { class: "stack editor" },
+      this.hint,
+      h("div", { class: "sides" }, field("YAML", this.area, about), this.panel),
+      this.errors,
+      h("div", { class: "row end" }, close, this.reviewButton, this.saveButton),
+    );
+  }
+
+  /** Puts a text into the form, as a change of the version `base`. */
+  show(base, text) {
+    this.base = base;
+    this.area.value = text;
+    this.area.setSelectionRange(0, 0);
+    fill(this.hint);
+    this.typed();
+  }
+
+  typed() {
+    this.keepDraft(this.area.value === this.base.text ? null : { base: this.base, text: this.area.value });
+    this.offer(null);
+    fill(this.panel, h("p", { class: "empty" }, "Review shows the difference and what it would do. Nothing is written before."));
+  }
+
+  keepDraft(draft) {
+    secretDrafts.delete(this.draftKey);
+    sessionStorage.removeItem(this.draftKey);
+    if (!draft) return;
+    if (/\bkind"?:\s*["']?Secret\b/.test(draft.base.text + draft.text)) {
+      return void secretDrafts.set(this.draftKey, draft);
+    }
+    try {
+      sessionStorage.setItem(this.draftKey, JSON.stringify(draft));
+    } catch {
+      secretDrafts.set(this.draftKey, draft); // the storage is full
+    }
+  }
+
+  /** Offers to save a text that was reviewed, or with null to review. */
+  offer(reviewed) {
+    this.reviewed = reviewed;
+    [this.reviewButton.hidden, this.saveButton.hidden] = [reviewed !== null, reviewed === null];
+  }
+
+  send(text, query = "") {
+    const version = this.path && { path: this.path, base: this.base.text, resourceVersion: this.base.resourceVersion };
+    return api.post(EDIT + query, { text, namespace: this.namespace, ...version });
+  }
+
+  async attempt(step) {
+    fill(this.errors);
+    try {
+      await step();
+    } catch (error) {
+      if (error.status === 409 && this.path) await this.attempt(() => this.showConflict());
+      else fill(this.errors, failure(error));
+    }
+  }
+
+  async review() {
+    const text = this.area.value;
+    const { before, after, object, warnings } = await this.send(text, "?dryRun=All");
+    const asked = this.path ? { objects: [object] } : { text, namespace: this.namespace };
+    const outcome = await whatIf({ action: "apply", ...asked }).then((each) => outcomeView(each, { withObjects: false }), failure);
+    if (text !== this.area.value) return;
+    fill(
+      this.panel,
+      h("h2", "Difference"),
+      diffView(before, after),
+      h("p", { class: "muted" }, "The server has accepted this in a dry run, and has filled in its defaults."),
+      warnings.map((warning) => notice("warn", warning)),
+      h("h2", "What would happen"),
+      outcome,
+    );
+    this.offer(before === after ? null : text);
+    this.panel.focus();
+  }
+
+  async save() {
+    const text = this.reviewed;
+    const { object } = await this.send(text);
+    if (text === this.area.value) this.keepDraft(null);
+    say(`${object.kind} ${object.metadata.name} is ${this.path ? "saved" : "created"}.`);
+    this.onSaved(object);
+  }
+
+  async showConflict() {
+    const theirs = await this.read(false);
+    const mine = this.area.value, both = merged(this.base.text, mine, theirs.text);
+    const choice = (label, text) => {
+      const onclick = () => {
+        this.show(theirs, text);
+        this.attempt(() => this.review());
+      };
+      return h("button", { type: "button", onclick }, label);
+    };
+    const version = (label, text) =>
+      h("div", { class: "field" }, h("h3", label), h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text));
+    this.offer(null);
+    fill(
+      this.panel,
+      notice("warn", "Somebody has changed this object since you opened it. Nothing was written, and your text is kept."),
+      h("h2", "Their change"),
+      diffView(this.base.text, theirs.text, { label: "Their change" }),
+      both === null && h("p", "You have changed the same lines. If you keep your text, the review shows what it would undo."),
+      h("div", { class: "row" }, both !== null && choice("Merge both changes", both), choice("Keep my text", mine)),
+      h("div", { class: "versions" }, version("As you opened it", this.base.text), version("As it is now", theirs.text), version("Yours", mine)),
+    );
+    this.panel.focus();
+  }
+}

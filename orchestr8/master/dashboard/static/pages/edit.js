@@ -1,0 +1,19 @@
+// Edits the object that the address names, or creates one.
+
+import { editForm } from "../edit.js";
+import { go, h, href, kindOf, objectHref, objectLink, path, quote } from "../lib/ui.js";
+
+export default async function (page) {
+  const [given, kind, name] = page.parts;
+  const onSaved = ({ kind, metadata }) => go(kindOf(kind) ? objectHref(kind, metadata.namespace, metadata.name) : href("timeline"));
+  if (!name) {
+    const namespace = page.namespace || "default";
+    page.title("New object");
+    page.command(`orchestr8 create -f FILE -n ${quote(namespace)}`);
+    return h("div", { class: "card" }, await editForm({ namespace, onSaved }));
+  }
+  const namespace = kindOf(kind)?.namespaced ? given : "";
+  page.title(`Edit ${name}`, objectLink(kind, namespace, name, `${kind} ${name}`));
+  page.command(`orchestr8 edit ${quote(`${kind}/${name}`)}${namespace && ` -n ${quote(namespace)}`}`);
+  return h("div", { class: "card" }, await editForm({ path: path(kind, namespace, name), onSaved }));
+}

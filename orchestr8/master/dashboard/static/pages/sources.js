@@ -1,0 +1,115 @@
+// Lists the git sources with their commits, last errors and drift; adds, runs and removes them.
+
+import {
+  action, age, api, command, dialog, duration, empty, facts, field, fill, h, kindOf, notice, objectLink, quote, status,
+} from "../lib/ui.js";
+
+const SOURCES = "/orchestr8/v1/sources";
+const OBJECTS_SHOWN = 100;
+
+export default async function (page) {
+  page.title("Sources");
+  page.command(`orchestr8 source list ${page.namespace ? `-n ${quote(page.namespace)}` : "-A"}`);
+  const list = h("div", { class: "stack" });
+  let cards = new Map(); // by what they show, so that one that says the same stays as it is
+  const refresh = async () => {
+    const { items } = await api.get(address(page.namespace), { signal: page.signal });
+    cards = new Map(items.map((each) => [JSON.stringify(each), cards.get(JSON.stringify(each)) ?? card(each, refresh)]));
+    const none = "No sources yet. A source keeps objects as the manifests in a git repository say.";
+    fill(list, items.length ? [...cards.values()] : h("div", { class: "card" }, empty(none)));
+  };
+  page.actions(action("Add source", { need: right("create", page.namespace), primary: true, run: () => add(page, refresh) }));
+  await page.every(2, refresh);
+  return list;
+}
+
+function card(source, refresh) {
+  const { namespace, name, spec, status: found } = source;
+  const request = (send) => async () => void (await send(), await refresh());
+  const sync = action("Sync now", {
+    need: right("update", namespace),
+    run: request(() => api.post(address(namespace, name, "sync"), {})),
+    done: `${name} is being fetched.`,
+  });
+  const remove = action("Remove", {
+    need: right("delete", namespace),
+    danger: true,
+    confirm: `The cluster stops following ${spec.url}. The objects that ${name} has applied stay.`,
+    run: request(() => api.delete(address(namespace, name))),
+    done: `${name} is removed.`,
+  });
+  const title = `${namespace}/${name}`;
+  const since = found.failingSince && [" for ", age(found.failingSince)];
+  return h(
+    "section",
+    { class: "card source", "aria-label": title },
+    h("div", { class: "row" }, h("h2", title), stateOf(source), h("div", { class: "row buttons" }, sync, remove)),
+    found.error && [notice("bad", h("strong", "Failing", since, ": "), found.error), remedy(found.remedy)],
+    facts([
+      ["Repository", h("span", { class: "mono" }, spec.url)],
+      ["Reads", `${spec.path || "all folders"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`],
+      ["Secret", spec.secret],
+      ["Commit", found.commit && [h("code", found.commit.slice(0, 7)), ` ${found.subject}`]],
+      ["Applied", found.appliedAt ? [age(found.appliedAt), ` ago, with the rights of ${source.owner}`] : "not yet"],
+      ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : found.commit && "none since this commit"],
+      ["Objects", found.objects.length > 0 && objectList(found.objects)],
+    ]),
+  );
+}
+
+function stateOf({ requested, status: found }) {
+  if (requested > found.answered) return status("busy", "Syncing");
+  return found.error ? status("bad", "Failed") : status("ok", "Ready");
+}
+
+function remedy(text) {
+  return /^(orchestr8|git|apt|journalctl) /.test(text) ? command(text) : h("p", `Next: ${text}`);
+}
+
+function driftItem(each) {
+  return h("li", link(each), `: ${each.change}; put back `, age(each.at), " ago");
+}
+
+function objectList(objects) {
+  const items = objects.slice(0, OBJECTS_SHOWN).map((each) => h("li", link(each)));
+  const more = objects.length > OBJECTS_SHOWN && h("li", `and ${objects.length - OBJECTS_SHOWN} more`);
+  return h("details", h("summary", `${objects.length} in all`), h("ul", items, more));
+}
+
+function link({ kind, namespace, name }) {
+  return kindOf(kind) ? objectLink(kind, namespace, name, `${kind} ${name}`) : `${kind} ${name}`;
+}
+
+async function add(page, refresh) {
+  const input = (attributes) => h("input", { type: "text", spellcheck: false, autocapitalize: "off", ...attributes });
+  const [url, name] = [input({ required: true }), input({ required: true })];
+  const [branch, path, secret] = [input(), input(), input()];
+  const every = h("input", { type: "number", min: 10, value: 60, required: true });
+  const namespace = h("select", { value: page.namespace || "default" }, page.namespaces.map((each) => h("option", each)));
+  const body = [
+    field("Repository", url, "https://HOST/PATH, or USER@HOST:PATH for ssh"),
+    h("div", { class: "row" }, field("Name", name), field("Namespace", namespace)),
+    field("Branch", branch, "Empty: the repository's default"),
+    field("Path", path, "A folder or a file. Empty: all folders"),
+    field("Secret", secret, "For a private repository: username and password, or ssh-privatekey and known_hosts"),
+    field("Seconds between looks", every),
+    notice("busy", "It is applied with your rights. What is taken out of the repository is deleted."),
+  ];
+  let added;
+  const run = async () => {
+    const texts = Object.entries({ url, branch, path, secret }).map(([key, each]) => [key, each.value.trim()]);
+    added = await api.put(address(namespace.value, name.value.trim()), { ...Object.fromEntries(texts), everySeconds: every.valueAsNumber });
+  };
+  if (!(await dialog({ title: "Add source", body, submit: "Add", run }))) return;
+  await refresh();
+  const words = "To apply a push at once, let the git server send a webhook to this address. It is shown only now.";
+  await dialog({ title: `${added.name} is added`, body: [h("p", words), h("code", location.origin + added.webhook)] });
+}
+
+function right(verb, namespace) {
+  return { verb, kind: "configmap", namespace };
+}
+
+function address(...parts) {
+  return [SOURCES, ...parts.filter(Boolean).map(encodeURIComponent)].join("/");
+}

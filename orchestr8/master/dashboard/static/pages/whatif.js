@@ -1,0 +1,108 @@
+// Asks what a drain, a lost host, more replicas or a manifest would do. It changes nothing.
+
+import { action, api, empty, failure, field, fill, h, href, missingRight, notice, path, quote, section } from "../lib/ui.js";
+import { outcomeView, whatIf } from "../outcome.js";
+
+const SCALED = ["deployment", "statefulset"];
+const ASSUMED = "The real scheduler and controllers work on a copy of the state. Every pod that finds a node is taken to become ready.";
+
+export default async function (page) {
+  page.title("What if");
+  page.actions(h("a", { class: "button", href: href("edit") }, "New object"));
+  const nodesRefusal = await missingRight({ verb: "list", kind: "node" });
+  const [nodes, workloads] = await Promise.all([nodesRefusal ? [] : listed("node"), workloadsOf(page)]);
+  const forms = {
+    drain: ["nodes are drained", nodeForm("drain", nodes, nodesRefusal, page)],
+    lose: ["hosts fail", nodeForm("lose", nodes, nodesRefusal, page)],
+    add: ["a workload gets more replicas", replicasForm(workloads)],
+    apply: ["a manifest is applied", manifestForm(page.namespace || "default")],
+  };
+  const linked = ["drain", "lose"].find((name) => page.query.has(name));
+  const options = Object.entries(forms).map(([value, [label]]) => h("option", { value }, label));
+  const choice = h("select", { value: linked ?? (nodesRefusal ? "add" : "drain") }, options);
+  const inputs = h("div", { class: "stack" }), answer = h("div", { "aria-live": "polite" });
+  const form = () => forms[choice.value][1];
+  let edits = 0; // an answer is shown only beside the question that it is for
+
+  const changed = () => {
+    edits++;
+    fill(inputs, form().inputs);
+    fill(answer, empty(ASSUMED));
+    page.command(form().command());
+  };
+  const ask = async () => {
+    const asked = edits, at = new Date().toLocaleTimeString();
+    fill(answer, empty("Working it out…"));
+    const shown = await Promise.resolve()
+      .then(() => whatIf(form().question(), { signal: page.signal }))
+      .then((outcome) => [outcomeView(outcome), h("p", { class: "muted" }, `As of ${at}. Nothing was changed. ${ASSUMED}`)], failure);
+    if (asked === edits) fill(answer, h("div", { class: "stack" }, shown));
+  };
+  const button = action("Show what would happen", { primary: true, run: ask });
+  const onsubmit = (event) => {
+    event.preventDefault();
+    button.click();
+  };
+  changed();
+  if (linked) await ask();
+  const question = h("form", { class: "card question", oninput: changed, onsubmit }, field("Suppose that", choice), inputs, button);
+  return [question, section("Outcome", answer)];
+}
+
+function nodeForm(verb, nodes, refusal, page) {
+  const linked = page.query.get(verb)?.split(",") ?? [];
+  const boxes = nodes.map(({ metadata: { name } }) => h("input", { type: "checkbox", value: name, checked: linked.includes(name) }));
+  const chosen = () => boxes.filter((box) => box.checked).map((box) => box.value);
+  const list = h("div", { class: "row", role: "group", "aria-label": "Nodes" }, boxes.map((box) => field(box.value, box)));
+  return {
+    inputs: refusal ? notice("warn", refusal) : boxes.length ? list : h("p", { class: "muted" }, "The cluster has no nodes."),
+    command: () => `orchestr8 whatif ${verb} ${chosen().join(",") || "NODE"}`,
+    question() {
+      if (!chosen().length) throw new Error(refusal || "Choose a node.");
+      return { action: verb, nodes: chosen() };
+    },
+  };
+}
+
+function replicasForm(workloads) {
+  const options = workloads.map(({ kind, namespace, name }) => h("option", `${namespace}/${name} (${kind})`));
+  const choice = h("select", options), replicas = h("input", { type: "number", min: 1, value: 1 });
+  const chosen = () => workloads[choice.selectedIndex];
+  return {
+    inputs: h("div", { class: "row" }, field("Workload", choice), field("More replicas", replicas)),
+    command() {
+      const { kind = "deployment", namespace = "default", name = "NAME" } = chosen() ?? {};
+      return `orchestr8 whatif add ${Math.max(1, Math.trunc(replicas.value))} ${kind}/${quote(name)} -n ${quote(namespace)}`;
+    },
+    question() {
+      if (!chosen()) throw new Error("There is no Deployment or StatefulSet here.");
+      if (!replicas.value || !replicas.validity.valid) throw new Error("More replicas: give a whole number, 1 or more.");
+      return { action: "add", replicas: replicas.valueAsNumber, ...chosen() };
+    },
+  };
+}
+
+function manifestForm(namespace) {
+  const text = h("textarea", { rows: 12, wrap: "off", spellcheck: false, autocapitalize: "off" });
+  return {
+    inputs: field("Manifest", text, `One or more objects as YAML. Those without a namespace go into ${namespace}.`),
+    command: () => `orchestr8 whatif apply -f FILE -n ${quote(namespace)}`,
+    question: () => ({ action: "apply", namespace, text: text.value }),
+  };
+}
+
+async function workloadsOf(page) {
+  const lists = await Promise.all(SCALED.map((kind) => listed(kind, page.namespace)));
+  return lists.flatMap((items, index) => items.map(({ metadata: { namespace, name } }) => ({ kind: SCALED[index], namespace, name })));
+}
+
+/** Resolves to the metadata of the objects of a kind; to none if the user may not list them. */
+async function listed(kind, namespace) {
+  const headers = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
+  try {
+    return (await api.get(path(kind, namespace), { headers })).items ?? [];
+  } catch (error) {
+    if (error.status !== 403) throw error;
+    return [];
+  }
+}
