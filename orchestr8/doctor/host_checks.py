@@ -126,10 +126,16 @@ def certificate_check(role: str, name: str, begins: dt.datetime, ends: dt.dateti
     return _result("certificate", f"until {ends:%Y-%m-%d}")
 
 
+def wanted_free_bytes(role: str, total_bytes: int) -> int:
+    """Return how much of its disk a ``master`` or ``node`` should have free."""
+    share, most_bytes = _ROOM[role]
+    return min(int(share * total_bytes), most_bytes)
+
+
 def _room(name: str, disks: Sequence[tuple[str, DiskFacts]]) -> CheckResult:
     problems = []
     for role, disk in disks:
-        wanted, least = (min(int(share * disk.total_bytes), most) for share, most in (_ROOM[role], _FULL))
+        wanted, least = wanted_free_bytes(role, disk.total_bytes), min(int(_FULL[0] * disk.total_bytes), _FULL[1])
         if disk.free_bytes < wanted:
             cause = f"the disk of {disk.folder} has {_size(disk.free_bytes)} free, and {_size(wanted)} should be"
             severity: Severity = FAILURE if disk.free_bytes < least else WARNING

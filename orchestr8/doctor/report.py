@@ -73,6 +73,8 @@ def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], kn
 
 def _was_measured(problem: Problem, answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> bool:
     """Return whether the status only remembers what was just probed again: it may have been mended since."""
+    if problem.reason == "ClockSkew":
+        return set(problem.hosts) <= {each.name for each in answers if each.ahead_seconds is not None}
     if problem.reason == "LargePacketsLost":
         return any(f"node {each.name}" == problem.hurts and each.found and each.found.overlay for each in answers)
     return problem.reason == "PortClosed" and any(

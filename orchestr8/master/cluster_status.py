@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.backup.manager import BackupManager, backup_problems, backup_summary
 from orchestr8.clock import Clock
 from orchestr8.doctor.model import DROPPED
@@ -40,6 +41,7 @@ _SHARED_SECONDS = 0.5  # at least so long all readers get the same status
 _PROCESSOR_SHARE = 0.02  # of one core, for the shared status however large the cluster is
 _MEASURED_SECONDS = 5.0
 _FIRST_SEEN_SECONDS = 600.0
+_USAGE_AGE_SECONDS = 2 * limits.USAGE_KEPT_SECONDS  # a busy node also sends it late
 _REMEMBERED_SECONDS = 30.0
 _ANSWER_SECONDS = 0.5  # status answers without the others rather than late
 _KNOCK_SECONDS = 0.4  # status does not wait for longer
@@ -83,13 +85,19 @@ class ClockChecks:
     def service(self) -> RpcService:
         return RpcService({CLOCK_METHOD: self._show}, roles=(MASTERS,))
 
-    async def problems(self) -> list[Problem]:
-        """Return a problem when clocks differ, among the masters that answer; older versions do not know the call."""
+    async def problems(self, usage: Mapping[str, NodeUsage]) -> list[Problem]:
+        """Return a problem when clocks differ, among the masters that answer; older versions do not know the call.
+
+        Nodes are not asked. The time of their last ``usage`` shows a clock that is ahead, or minutes behind.
+        """
         asked = self._clock.now()
         shown = [msgspec.convert(answer, ClockAnswer) for answer in await self._ask_masters(CLOCK_METHOD)]
         now = self._clock.now()
         ahead = {each.master: ahead_seconds(each.at, asked.timestamp(), now.timestamp()) for each in shown}
-        skew = clock_skew({self._me: 0.0, **ahead})
+        ahead[self._me] = 0.0
+        oldest = asked.timestamp() - _USAGE_AGE_SECONDS
+        of_nodes = {name: ahead_seconds(each.at, oldest, now.timestamp()) for name, each in usage.items()}
+        skew = clock_skew(ahead) or clock_skew(of_nodes | ahead)
         return [skew] if skew is not None else []
 
     async def _show(self, _peer: RpcPeer, _params: Any) -> Any:
@@ -198,7 +206,7 @@ class ClusterStatus:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._ask_for_own_problems)
                 measured.usage = await self._nodes.usage()
-                self._of_clocks = await self._clocks.problems()
+                self._of_clocks = await self._clocks.problems(measured.usage)
                 if self._encryption is not None:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
                 if self._api_ports is not None:

@@ -20,7 +20,7 @@ from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed
 from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report
 from orchestr8.errors import NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
-from orchestr8.problems import CLUSTER, FAILURE, Problem, shown
+from orchestr8.problems import CLUSTER, FAILURE, Problem, by_id, problem_json, shown
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.terminal_text import sanitized
 
@@ -58,7 +58,8 @@ def doctor(choose: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...
         else:
             report = _of_this_host(roles, [], {}) if roles else _of_this_host((), *_status(choose))
     if as_json:
-        output.show_json(msgspec.json.decode(msgspec.json.encode(report)))
+        problems = [problem_json(id_, each) for id_, each in by_id(report.problems).items()]
+        output.show_json(msgspec.to_builtins(report) | {"problems": problems})
     else:
         _show(report)
     if report.problems:

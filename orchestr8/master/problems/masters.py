@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from orchestr8 import limits
-from orchestr8.doctor.host_checks import slow_disk
+from orchestr8.doctor.host_checks import slow_disk, wanted_free_bytes
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem, Severity
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.health.audit import REMEDY
@@ -70,7 +70,16 @@ def disk_problems(raft: RaftStatus) -> Iterator[Problem]:
     if raft.disk_error:
         cause = f"master {me} cannot write its journal: {raft.disk_error}"
         yield _of_master(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, there=True)
-    if raft.stats is not None and (slow := slow_disk(me, raft.stats.sync_p99_seconds or 0.0)):
+    if (stats := raft.stats) is None:
+        return
+    wanted_bytes = wanted_free_bytes("master", stats.disk_total_bytes)
+    if (
+        stats.disk_free_bytes < wanted_bytes and me not in stats.masters_low_on_space
+    ):  # that is a failure, and known to all
+        free, wanted = stats.disk_free_bytes // limits.MIB, wanted_bytes // limits.MIB
+        cause = f"the disk of its state directory has {free} MiB free, and {wanted} MiB should be"
+        yield _of_master(me, "LowOnSpace", cause, _FREE_SPACE, there=True)
+    if slow := slow_disk(me, stats.sync_p99_seconds or 0.0):
         yield slow
 
 
