@@ -32,7 +32,8 @@ No test runs these, so they are not known to work:
 
 What they build on is served: [the kubelet's API](kubelet-api.md),
 [aggregated servers](../design/aggregated-servers.md), [log files](../run-applications.md#log-collectors).
-Prometheus has kube-prometheus' rights and may also list nodes; that project's manifests were not installed.
+Prometheus has the rights and the configuration of [the example](../examples/prometheus.yaml); kube-prometheus'
+manifests were not installed.
 """
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
+import yaml
 
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import API_PORT, Cluster
@@ -15,71 +17,55 @@ from tests.cluster.manifests import config_map, container, pod
 from tests.cluster.monitoring.accounts import account
 from tests.cluster.space import Object, Space
 
-PROGRAMS = Path(__file__).resolve().parents[3] / ".tmp" / "prometheus" / "bin"
+ROOT = Path(__file__).resolve().parents[3]
+PROGRAMS = ROOT / ".tmp" / "prometheus" / "bin"
 MIB = 2**20
 PATHS = ("/metrics", "/metrics/cadvisor", "/metrics/resource")
-# kube-prometheus' rights, and the list of nodes, which there its operator reads for it.
-RIGHTS = (
-    {"apiGroups": [""], "resources": ["nodes/metrics"], "verbs": ["get"]},
-    {"nonResourceURLs": ["/metrics"], "verbs": ["get"]},
-    {"apiGroups": [""], "resources": ["services", "endpoints", "pods"], "verbs": ["get", "list", "watch"]},
-    {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list", "watch"]},
-)
-_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
+EXAMPLE = {each["kind"]: each for each in yaml.safe_load_all((ROOT / "docs/examples/prometheus.yaml").read_text())}
 _META = "__meta_kubernetes"
 
 
-def _copy(source: str, target: str) -> Object:
-    return {"source_labels": [source], "target_label": target}
-
-
-def _keep(source: str, value: str) -> Object:
-    return {"action": "keep", "source_labels": [source], "regex": value}
-
-
-def _job(name: str, role: str, *relabelings: Object, namespace: str = "", **fields: object) -> Object:
-    discovery = {"role": role, "namespaces": {"names": [namespace] if namespace else []}}
-    return {"job_name": name, "kubernetes_sd_configs": [discovery], "relabel_configs": relabelings, **fields}
-
-
-def _guarded(**tls: str) -> Object:
-    trust = {"ca_file": f"{_ACCOUNT}/ca.crt", **tls}
-    return {"scheme": "https", "bearer_token_file": f"{_ACCOUNT}/token", "tls_config": trust}
-
-
 def _configuration(namespace: str) -> str:
-    of_kubelets = (
-        {"target_label": "job", "replacement": "kubelet"},
-        _copy("__metrics_path__", "metrics_path"),
-        _copy(f"{_META}_node_name", "node"),
-    )
-    of_pods = (_keep(f"{_META}_pod_container_port_name", "metrics"), _copy(f"{_META}_pod_label_app", "app"))
-    of_masters = _keep(f"{_META}_service_name", "kubernetes")
-    jobs = [
-        *(_job(path, "node", *of_kubelets, metrics_path=path, **_guarded()) for path in PATHS),
-        _job("pods", "pod", *of_pods, namespace=namespace, metrics_path="/metrics.txt"),
-        _job("apiserver", "endpoints", of_masters, namespace="default", **_guarded(server_name="kubernetes")),
-    ]
-    return json.dumps({"global": {"scrape_interval": "5s"}, "scrape_configs": jobs})
+    """Return the configuration of the docs, at a quicker pace and with two more jobs."""
+    documented = yaml.safe_load(EXAMPLE["ConfigMap"]["data"]["prometheus.yml"])
+    of_pods = {
+        "job_name": "pods",
+        "metrics_path": "/metrics.txt",
+        "kubernetes_sd_configs": [{"role": "pod", "namespaces": {"names": [namespace]}}],
+        "relabel_configs": [
+            {"action": "keep", "source_labels": [f"{_META}_pod_container_port_name"], "regex": "metrics"},
+            {"source_labels": [f"{_META}_pod_label_app"], "target_label": "app"},
+        ],
+    }
+    jobs = documented["scrape_configs"]
+    jobs += [jobs[-1] | {"job_name": "resource", "metrics_path": "/metrics/resource"}, of_pods]
+    return json.dumps(documented | {"global": {"scrape_interval": "5s", "evaluation_interval": "5s"}})
 
 
 @pytest.fixture(scope="module")
-def prometheus(here: Space) -> Iterator[str]:
+def prometheus(shared_cluster: Cluster, here: Space) -> Iterator[str]:
     """Run Prometheus on w2, and yield the path of its API. The program is mounted into busybox from the host."""
     assert PROGRAMS.exists(), "`make test-packages` installs it"
     server = container(
-        "exec /programs/prometheus --config.file=/configuration/file --storage.tsdb.path=/tmp/data",
+        "exec /programs/prometheus --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/tmp/data",
         readinessProbe={"httpGet": {"path": "/-/ready", "port": 9090}, "periodSeconds": 1, "timeoutSeconds": 10},
-        volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in ("programs", "configuration")],
+        volumeMounts=[
+            {"name": "programs", "mountPath": "/programs"},
+            {"name": "configuration", "mountPath": "/etc/prometheus"},
+        ],
     )
     volumes = [
         {"name": "programs", "hostPath": {"path": str(PROGRAMS)}},
         {"name": "configuration", "configMap": {"name": "prometheus"}},
     ]
     on_w2 = {"kubernetes.io/hostname": "w2"}
-    with account(here, "prometheus", *RIGHTS):
+    files = {
+        "prometheus.yml": _configuration(here.name),
+        "orchestr8-rules.yaml": shared_cluster.cli("monitoring", "rules"),
+    }
+    with account(here, "prometheus", *EXAMPLE["ClusterRole"]["rules"]):
         here.create(
-            config_map("prometheus", file=_configuration(here.name)),
+            config_map("prometheus", **files),
             pod("prometheus", server, volumes=volumes, serviceAccountName="prometheus", nodeSelector=on_w2),
         )
         here.pod_when("prometheus", "is ready", is_live)
@@ -142,3 +128,46 @@ def test_queries_as_those_of_kube_prometheus_have_answers(cluster: Cluster, here
     answers(f"{available} / {capacity}", lambda share: 0 < share < 1)
     answers('sum(kubelet_node_name{job="kubelet", metrics_path="/metrics"})', lambda n: n == len(cluster.workers))
     answers('shop_orders_total{app="shop"}', lambda n: n == 2)
+    of_objects = f'job="kube-state-metrics", {shop}'
+    answers(f'kube_pod_container_resource_limits{{{of_objects}, resource="memory"}}', lambda n: n == 64 * MIB)
+    answers('count(kube_node_info{job="kube-state-metrics"})', lambda n: n == len(cluster.workers))
+    answers('sum(apiserver_request_total{job="apiserver", verb="POST", resource="pods", code="201"})', lambda n: n >= 2)
+
+
+@pytest.mark.program("Prometheus", "ran its main job", "runs the alert rules, and the queries of the Grafana dashboard")
+def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
+    cluster: Cluster, here: Space, prometheus: str
+) -> None:
+    board = json.loads(cluster.cli("monitoring", "grafana"))
+    queries = [target["expr"] for panel in board["panels"] for target in panel.get("targets", ())]
+    queries = [each.replace("$namespace", ".+").replace("$__rate_interval", "1m") for each in queries]
+
+    def is_empty(query: str) -> bool:
+        found = _data(here, f"{prometheus}/query?{urlencode({'query': query})}")["result"]
+        return all(series["value"][1] == "NaN" for series in found)
+
+    assert len(queries) > 20
+    until(
+        "every query has data",
+        lambda: list(filter(is_empty, queries)),
+        holds=lambda empty: not empty,
+        seconds=90,
+        step=0.5,
+    )
+    rules = until(
+        "every rule has run",
+        lambda: [rule for group in _data(here, f"{prometheus}/rules")["groups"] for rule in group["rules"]],
+        holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 15,
+        seconds=90,
+        step=0.5,
+    )
+    assert [rule["name"] for rule in rules if rule["state"] == "firing"] == []
+    # These have samples only while something is wrong, or where a Job or Deployment is.
+    rare = {
+        "orchestr8_problem",
+        "kube_pod_container_status_waiting_reason",
+        "kube_job_failed",
+        "kube_deployment_status_condition",
+    }
+    named = set(re.findall(r"\b(?:orchestr8|kube|kubelet|apiserver)_\w+", " ".join(rule["query"] for rule in rules)))
+    assert named - rare <= set(_data(here, f"{prometheus}/label/__name__/values"))

@@ -1,0 +1,99 @@
+"""The Notifications page and `orchestr8 notify`, with a real receiver beside the hosts."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from playwright.sync_api import expect
+
+from tests.cluster.api import until
+from tests.cluster.dashboard.browser import HOSTILE
+from tests.cluster.manifests import pod
+from tests.unit.master.notifications.receivers import Webhook
+
+BESIDE_THE_HOSTS = "10.77.0.1"
+HURT = "pod shop/notifications-waits"
+WAITS = {
+    "type": "PodScheduled",
+    "status": "False",
+    "reason": "Unschedulable",
+    "message": HOSTILE,
+    "lastTransitionTime": "2020-01-01T00:00:00Z",
+}
+
+
+def button(within, name):
+    return within.get_by_role("button", name=name, exact=True)
+
+
+def add(tab, what, **fields):
+    button(tab.page, what).click()
+    for label, text in fields.items():
+        tab.page.get_by_role("dialog").get_by_label(label, exact=True).fill(text)
+    button(tab.page.get_by_role("dialog"), "Add").click()
+
+
+def test_channels_are_added_tested_and_told_what_status_lists(cluster, shop, visit):
+    shop.create(pod("notifications-waits", schedulerName="nobody"))
+    status = shop.get("Pod", "notifications-waits") | {"status": {"phase": "Pending", "conditions": [WAITS]}}
+    cluster.api.request("PUT", shop.path("Pod", "notifications-waits", "status"), status)
+    with cluster.inside(Webhook, BESIDE_THE_HOSTS).serving() as hook:
+        try:
+            cluster.cli("notify", "add", "chat", f"http://{hook.place}/all")
+            _as_member(cluster, visit("member", "notifications"), hook)
+            _as_admin(cluster, visit("admin", "notifications"), hook)
+            _as_viewer(visit("viewer", "notifications"))
+            _all_show_the_same(cluster, hook)
+            assert re.search(r"shop +team +webhook at \S+ +shop ", cluster.cli("notify", "list"))
+            assert "took a test message" in cluster.cli("notify", "test", "team", "-n", "shop")
+        finally:
+            for words in (("chat",), ("mail",), ("team", "-n", "shop")):
+                cluster.cli("notify", "remove", *words, check=False)
+            shop.delete("Pod", "notifications-waits")
+    assert json.loads(cluster.cli("notify", "list", "-o", "json")) == {"channels": []}
+
+
+def _as_member(cluster, tab, hook):
+    expect(tab.page.get_by_text("Nobody is told of problems by a channel of shop yet.")).to_be_visible()
+    add(tab, "Add a webhook", Name="team", Address=f"http://{cluster.workers[0].ip}/team")
+    dialog = tab.page.get_by_role("dialog")
+    expect(dialog.get_by_role("alert")).to_contain_text("one of the cluster's hosts")
+    dialog.get_by_label("Address").fill(f"http://{hook.place}/team")
+    button(dialog, "Add").click()
+    button(tab.page, "Send a test").click()
+    expect(tab.page.get_by_text("team took the test message.")).to_be_visible()
+    assert [path for path, body in hook.got if body["test"]] == ["/team"]
+
+
+def _as_admin(cluster, tab, hook):
+    button(tab.page, "Add mail").click()
+    tab.check_accessibility()
+    tab.screenshot("notifications-add")
+    button(tab.page, "Cancel").click()
+    add(tab, "Add mail", Name="mail", Server="smtp://127.0.0.1:1", Recipients="a@example.org", Sender="b@example.org")
+    row = tab.page.get_by_role("row").filter(has_text="a@example.org")
+    button(row, "Send a test").click()
+    expect(tab.page.get_by_text("could not send to mail: it cannot be reached: connection refused")).to_be_visible()
+    expect(tab.page.get_by_role("row").filter(has_text="shop/team")).to_contain_text(f"webhook at {hook.place}")
+    tab.check_accessibility()
+    tab.screenshot("notifications")
+    button(row, "Remove").click()
+    button(tab.page.get_by_role("dialog"), "Remove").click()
+    expect(row).to_have_count(0)
+
+
+def _as_viewer(tab):
+    expect(tab.page.get_by_role("main")).to_contain_text('cannot list resource "secrets"')
+    expect(button(tab.page, "Send a test")).to_have_count(0)
+
+
+def _all_show_the_same(cluster, hook):
+    def told():
+        return {path: each for path, body in hook.got for each in body["opened"] if each["hurts"] == HURT}
+
+    heard = until("both channels are told", told, holds=lambda by_path: len(by_path) == 2, seconds=90)
+    (listed,) = (each for each in cluster.status()["problems"] if each["hurts"] == HURT)
+    assert heard == {"/all": listed, "/team": listed}
+    assert HOSTILE.rstrip(".") in listed["cause"]
+    assert {e["subject"]["namespace"] for path, body in hook.got if path == "/team" for e in body["opened"]} == {"shop"}

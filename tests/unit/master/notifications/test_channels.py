@@ -1,0 +1,133 @@
+"""What a channel's Secret may say, where a namespace's channel may lead, and what becomes of users' text."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import email
+import email.policy
+import json
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from orchestr8 import limits
+from orchestr8.addresses import parse_address
+from orchestr8.errors import BadRequest
+from orchestr8.master.notifications import message
+from orchestr8.master.notifications.channels import SECRET_TYPE, channels, parse_settings
+from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.notifications.guard import cluster_guard
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.problems import Problem, by_id
+from tests.unit.master.problems.test_listing import NOW, made
+from tests.unit.master.test_status import holding
+
+HOOK = {"url": "https://chat.example.org/hooks/KEY"}
+MAIL = {"url": "smtp://mail.example.org", "to": "ops@example.org, dev@example.org", "from": "cluster@example.org"}
+ENVELOPE = message.Envelope(id="1", master="m1", page="https://m1:6443/ui/#/problems", at=NOW)
+LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r\nBcc: all@example.org"
+
+
+def parsed(keys, namespace="kube-system"):
+    return parse_settings(namespace, {key: text.encode() for key, text in keys.items()})
+
+
+def secret(name, namespace="shop", **keys):
+    data = {key: base64.b64encode(text.encode()).decode() for key, text in (keys or HOOK).items()}
+    return made("Secret", name, {"namespace": namespace}, type=SECRET_TYPE, data=data)
+
+
+def notice_of(*causes):
+    problems = [Problem(reason="Odd", cause=each, hurts=f"pod a/p{n}", remedy="wait") for n, each in enumerate(causes)]
+    return Notice(opened=by_id(problems))
+
+
+@pytest.mark.parametrize(
+    ("keys", "start"),
+    [
+        ({}, "url: write https://"),
+        ({"url": "file:///KEY"}, "url: write https://"),
+        ({"url": "https://example.org/KEY\r\nHost: other"}, "url: write https://"),
+        ({"url": "https://example.org:99999/KEY"}, "url: its host or port"),
+        ({"url": "https://jo:KEY@example.org"}, "url: leave the login out"),
+        (HOOK | {"to": "ops@example.org"}, "to: leave it out"),
+        (HOOK | {"severty": "failure"}, "severty: there is no such key"),
+        (HOOK | {"severity": "all"}, "severity: write warning or failure"),
+        (HOOK | {"severity": "failure"}, "severity: leave it out"),
+        (HOOK | {"namespaces": "bank"}, "namespaces: leave it out"),
+        (HOOK | {"ca.crt": "KEY"}, "ca.crt: give certificates"),
+        (MAIL | {"to": "ops"}, "to: give 1 to 20"),
+        (MAIL | {"from": "a@example.org\nBcc: b@example.org"}, "from: give one"),
+        (MAIL | {"password": "KEY"}, "username: a login needs both"),
+        (MAIL | {"url": "smtp+plain://a", "username": "jo", "password": "KEY"}, "url: a password is never sent"),
+    ],
+)
+def test_wrong_settings_are_refused_by_their_key_and_without_their_value(keys, start):
+    with pytest.raises(BadRequest) as refused:
+        parsed(keys, "shop")
+    assert refused.value.message.startswith(start) and "KEY" not in refused.value.message
+
+
+def test_files_in_another_spelling_give_the_same_channel():
+    assert parsed(
+        {key: f"\ufeff{text}\r\n" for key, text in MAIL.items()} | {"url": "SMTP://Mail.example.org:587/"}
+    ) == parsed(MAIL)
+
+
+def test_a_channel_that_is_unusable_or_beyond_the_limit_is_a_problem_of_its_namespace():
+    many = [secret(f"c{number:02}") for number in range(limits.CHANNELS_PER_NAMESPACE + 1)]
+    view = holding(*many, secret("odd", "bank", url="chat"), made("Secret", "other", type="Opaque"))
+    assert sum(each.settings is not None for each in channels(view)) == limits.CHANNELS_PER_NAMESPACE
+    assert [(each.hurts, each.cause.split(": ")[1]) for each in state_problems(view, NOW)] == [
+        ("secret bank/odd", "url"),
+        ("secret shop/c10", "shop has 10 channels already"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("what", "addresses"),
+    [
+        ("special", "127.9.9.9 ::1 0.0.0.0 0.1.2.3 :: 169.254.1.1 fe80::1 224.0.0.1 ::ffff:127.0.0.1 64:ff9b::7f00:1"),
+        ("hosts", "192.0.2.1 192.0.2.11 198.51.100.11 ::ffff:192.0.2.1 2002:c000:201::"),
+        ("pod or Service", "10.70.3.4 10.96.0.1 fd70::5"),
+        ("", "192.0.2.99 10.1.2.3 2001:db8::1"),
+    ],
+)
+def test_a_namespace_cannot_lead_a_master_into_the_cluster(what, addresses):
+    own = [{"type": "InternalIP", "address": "192.0.2.11"}, {"type": "ExternalIP", "address": "198.51.100.11"}]
+    node = made("Node", "w1", spec={"podCIDRs": ["fd70::/64"]}, status={"addresses": own})
+    guard = cluster_guard(holding(node), ["m1", "192.0.2.1"], ["10.70.0.0/16", "10.96.0.0/16"])
+    for address in addresses.split():
+        refusal = guard.refusal(parse_address(address))
+        assert what in refusal and bool(what) == bool(refusal), address
+
+
+def test_what_a_container_has_printed_calls_nobody_and_formats_nothing():
+    body = json.loads(message.webhook_body(parsed(HOOK), notice_of(LOUD), ENVELOPE))
+    head, opening, line, closing, page = body["text"].split("\n")
+    assert (head, opening, closing, page) == ("orchestr8 on m1: 1 new problem", "```", "```", ENVELOPE.page)
+    assert "everyone" in line and not any(each in line for each in ("`", "<", "@e", "@U", "\x1b", "\u202e", "\r"))
+    assert body["opened"][0]["cause"] == LOUD
+    mail = email.message_from_bytes(message.mail(parsed(MAIL), notice_of(LOUD), ENVELOPE), policy=email.policy.SMTP)
+    assert (mail["Subject"], mail["Bcc"], mail.get_content_type()) == (head, None, "text/plain")
+    assert "<!channel>" in mail.get_content() and "\x1b" not in mail.get_content()
+
+
+def test_a_long_list_fits_a_chat_and_says_how_many_are_left():
+    body = json.loads(message.webhook_body(parsed(HOOK | {"format": "text"}), notice_of(*["x " * 900] * 50), ENVELOPE))
+    assert list(body) == ["text"] and len(body["text"]) < 2000
+    assert f"and {50 - body['text'].count('warning: ')} more" in body["text"]
+
+
+@settings(max_examples=150, deadline=None, derandomize=True)
+@given(
+    st.text("a.=?'%+-_@,\n ", max_size=6),
+    st.text("aaa.-_[", min_size=1, max_size=4),
+    st.text(sorted(set(LOUD + "\x85\u2028é.=")), max_size=30),
+)
+def test_settings_that_are_accepted_can_be_written_into_a_mail(local, domain, cause):
+    with contextlib.suppress(BadRequest):
+        accepted = parsed(MAIL | {"to": f"{local}@{domain}", "from": f"{local}@{domain}"})
+        assert message.mail(accepted, notice_of(cause), ENVELOPE).startswith(f"From: {accepted.sender}\r\n".encode())

@@ -1,0 +1,114 @@
+"""Messages reach real web and mail servers on this host, and what goes wrong is said without the address."""
+
+from __future__ import annotations
+
+import socket
+
+import pytest
+import trio
+
+from orchestr8 import limits
+from orchestr8.errors import Unavailable
+from orchestr8.master.notifications import message
+from orchestr8.master.notifications.delivery import deliver
+from orchestr8.master.notifications.guard import Guard
+from tests.ports import free_port
+from tests.unit.master.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
+from tests.unit.master.notifications.test_channels import ENVELOPE, MAIL, notice_of, parsed
+
+# aiosmtpd's own warnings: of a field that it still sets itself, and of a login that it does not see to be over TLS.
+pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated", "ignore:Requiring AUTH while not")
+
+
+@pytest.fixture(scope="module")
+def tls(tmp_path_factory):
+    return server_tls(tmp_path_factory.mktemp("tls"))
+
+
+async def outcome(url, guard=None, **keys):
+    """Return "" if the message was taken, else why not."""
+    settings = parsed({**(MAIL if url.startswith("smtp") else {}), "url": url, **keys})
+    write = message.mail if settings.address.is_mail else message.webhook_body
+    try:
+        await deliver(settings, write(settings, notice_of("it is odd\n.\nQUIT"), ENVELOPE), guard)
+    except Unavailable as error:
+        assert "127.0.0.1" not in error.message and "KEY" not in error.message
+        return error.message
+    return ""
+
+
+async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():
+    with Webhook().serving() as hook:
+        assert await outcome(f"http://{hook.place}/KEY?a=b") == ""
+        assert await outcome(f"http://{hook.place}/404") == "it answers with the status 404"
+        assert "redirects are not followed" in await outcome(f"http://{hook.place}/307")
+        assert "does not speak TLS" in await outcome(f"https://{hook.place}/KEY")
+    assert [path for path, _ in hook.got] == ["/KEY?a=b", "/404", "/307"]
+    assert "pod a/p0: it is odd" in hook.got[0][1]["text"]
+    assert "connection refused" in await outcome(f"http://127.0.0.1:{free_port()}/KEY")
+
+
+async def test_a_webhook_over_tls_must_prove_its_name(tls):
+    context, trusted = tls[0], {"ca.crt": tls[1]}
+    with Webhook().serving(context) as hook, Webhook("127.0.0.2").serving(context) as other:
+        assert "ca.crt can name its authority" in await outcome(f"https://{hook.place}/KEY")
+        assert await outcome(f"https://{other.place}/KEY", **trusted) == "its certificate is for another host"
+        assert await outcome(f"https://{hook.place}/KEY", **trusted) == ""
+    assert (len(hook.got), other.got) == (1, [])
+
+
+async def test_a_namespaces_channel_does_not_reach_this_host_under_any_spelling():
+    class Unaware(Guard):
+        def refusal(self, address):
+            return ""
+
+    with Webhook().serving() as hook:
+        for host in ("127.0.0.1", "127.1", "2130706433", "0x7f.1", "[::ffff:127.0.0.1]"):
+            assert "a loopback" in await outcome(f"http://{host}:{hook.server_port}/KEY", Guard())
+        assert "one of the cluster's hosts" in await outcome(f"http://{hook.place}/KEY", Unaware())
+    assert hook.got == []
+
+
+@pytest.mark.program("aiosmtpd", "ran its main job", "takes notifications with STARTTLS, TLS and a login")
+@pytest.mark.parametrize("scheme", ["smtp", "smtps"])
+async def test_mail_goes_over_tls_after_a_login(tls, scheme):
+    context, trusted = tls[0], {"ca.crt": tls[1]}
+    options = {"tls_context": context} if scheme == "smtp" else {"ssl_context": context, "auth_require_tls": False}
+    with Mailbox().serving(auth_required=True, **options) as box:
+        url = f"{scheme}://127.0.0.1:{box.port}"
+        assert "certificate is not accepted" in await outcome(url, **LOGIN)
+        assert "may want a login" in await outcome(url, **trusted)
+        assert "refuses username and password" in await outcome(url, **trusted, **LOGIN | {"password": "KEY"})
+        assert await outcome(url, **trusted, **LOGIN, to="ops@example.com") == "it refuses every recipient (550)"
+        assert await outcome(url, **trusted, **LOGIN) == ""
+    ((envelope, is_encrypted, has_logged_in),) = box.got
+    assert is_encrypted and has_logged_in
+    assert (envelope.mail_from, envelope.rcpt_tos) == (MAIL["from"], ["ops@example.org", "dev@example.org"])
+    assert (
+        b"Subject: orchestr8 on m1: 1 new problem\r\n" in envelope.content and b"it is odd . QUIT" in envelope.content
+    )
+
+
+async def test_mail_goes_in_the_clear_only_when_the_address_says_so():
+    with Mailbox().serving() as box:
+        assert "offers no STARTTLS" in await outcome(f"smtp://127.0.0.1:{box.port}", **LOGIN)
+        assert box.got == []
+        assert await outcome(f"smtp+plain://127.0.0.1:{box.port}") == ""
+    assert len(box.got) == 1
+
+
+@pytest.mark.parametrize(("scheme", "line"), [("smtp+plain", b"220-KEY and more\r\n"), ("http", b"KEY\r\n")])
+async def test_a_server_that_babbles_is_left_and_not_quoted(scheme, line):
+    with babbler(line) as (port, gone):
+        assert "speaks another protocol" in await outcome(f"{scheme}://127.0.0.1:{port}")
+        assert await trio.to_thread.run_sync(gone.wait, 30)
+
+
+async def test_a_silent_server_keeps_no_connection(monkeypatch):
+    monkeypatch.setattr(limits, "NOTIFICATION_SECONDS", 0.3)
+    monkeypatch.setattr(
+        socket.socket, "settimeout", lambda self, _: self.setblocking(True)
+    )  # as if it sent a byte now and then
+    with babbler(b"") as (port, gone):
+        assert "has not answered within" in await outcome(f"http://127.0.0.1:{port}")
+        assert await trio.to_thread.run_sync(gone.wait, 30)

@@ -1,0 +1,218 @@
+"""Who is told what and when: once, in spite of flapping, failing channels and a new leader."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+import json
+from contextlib import asynccontextmanager
+
+import msgspec
+import trio
+
+from orchestr8.api import codec
+from orchestr8.errors import StorageFull, Unavailable
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import Request
+from orchestr8.master.notifications import decide, record
+from orchestr8.master.notifications.notifier import Notifier
+from orchestr8.master.notifications.record import Record
+from orchestr8.master.notifications.route import NotificationRoute
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, RecentStatus, by_id
+from orchestr8.store.command import Key, Put, Txn
+from tests.simulation.cluster.world import world_of
+from tests.unit.master.apiserver.local_api import ADMIN, Api
+from tests.unit.master.metrics.test_endpoint import samples
+from tests.unit.master.notifications.test_channels import HOOK, secret
+from tests.unit.master.problems.test_listing import NOW, made
+from tests.unit.master.problems.test_shared import grant, problem
+
+PATH = "/orchestr8/v1/notifications"
+MINUTE = 60
+
+
+class Outside:
+    """Stands for all receivers. ``got`` has (the address's path, the body, whether it was guarded)."""
+
+    def __init__(self):
+        self.got, self.tries, self.refused = [], [], set()
+
+    async def __call__(self, settings, message, guard):
+        await trio.lowlevel.checkpoint()
+        self.tries.append(settings.address.path)
+        if settings.address.path in self.refused:
+            raise Unavailable("it answers with the status 500")
+        self.got.append((settings.address.path, json.loads(message), guard is not None))
+
+    def story(self, path):
+        """Return for each message what it opened (+) and closed (-)."""
+        bodies = (body for to, body, _ in self.got if to == path)
+        return [
+            [f"{sign}{each['hurts']}" for sign, key in (("+", "opened"), ("-", "closed")) for each in body[key]]
+            for body in bodies
+        ]
+
+
+class Leader:
+    """Runs a notifier on the in-memory API, whose problems are those of its state and ``problems``."""
+
+    def __init__(self):
+        self.api, self.outside, self.problems, self.is_full, self.asked = Api(), Outside(), [], False, 0
+        deps = dataclasses.replace(self.api.deps, recent_status_fn=self._recent)
+        self.notifier = Notifier(deps, self.outside, "m1", "https://m1:6443", ["10.70.0.0/16"])
+        routes = {"notifications": NotificationRoute(self.notifier).answer}
+        self.api.handler = ApiHandler(dataclasses.replace(deps, routes=routes))
+        self.api.store.put(codec.from_builtins("Namespace", {"metadata": {"name": "kube-system"}}))
+
+    async def _recent(self):
+        now, self.asked = self.api.deps.clock.now(), self.asked + 1
+        return RecentStatus(now, {}, by_id([*self.problems, *state_problems(self.api.store.view(), now)]))
+
+    async def propose(self, txn):
+        if self.is_full:
+            raise StorageFull("the store is full")
+        return await self.api.store.propose(txn)
+
+    async def add(self, name, namespace="kube-system", **keys):
+        await self.api.made("POST", f"{PATH}/{namespace}/{name}", {"url": f"https://example.org/{name}", **keys})
+
+    async def having(self, minutes, *hurt, **more):
+        self.problems = [problem(each, since=self.api.deps.clock.now(), **more) for each in hurt]
+        await trio.sleep(minutes * MINUTE)
+
+
+@asynccontextmanager
+async def leading():
+    leader = Leader()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(leader.notifier.lead, leader)
+        yield leader
+        nursery.cancel_scope.cancel()
+
+
+async def test_each_channel_hears_once_of_its_own_problems_and_an_idle_cluster_does_nothing(autojump_clock):
+    async with leading() as leader:
+        await trio.sleep(MINUTE)
+        assert leader.asked == 0
+        await leader.add("all")
+        await leader.add("grave", severity="failure")
+        await leader.add("chosen", namespaces="other")
+        await leader.add("own", "default")
+        await leader.having(0.4, "pod default/short")
+        await leader.having(2, "node w1", "pod default/a", "pod other/b")
+        revision = leader.api.store.revision
+        await trio.sleep(10 * MINUTE)
+        assert leader.api.store.revision == revision
+        await leader.having(3, "node w1", severity=FAILURE)
+        story = leader.outside.story
+        opened, closed = ["+node w1", "+pod default/a", "+pod other/b"], ["-pod default/a", "-pod other/b"]
+        assert story("/all") == [opened, ["+node w1"], closed]
+        assert story("/grave") == [["+node w1"]]
+        assert story("/chosen") == [["+pod other/b"], ["-pod other/b"]]
+        assert story("/own") == [["+pod default/a"], ["-pod default/a"]]
+        assert {path for path, _, is_guarded in leader.outside.got if is_guarded} == {"/own"}
+        await leader.api.made("DELETE", f"{PATH}/default/own")
+        await trio.sleep(MINUTE)
+        assert len(record.stored_keys(leader.api.store.view())) == 3
+
+
+async def test_a_problem_that_flaps_for_hours_is_four_messages_even_if_nothing_can_be_stored(autojump_clock):
+    async with leading() as leader:
+        await leader.add("all")
+        leader.is_full = True
+        for _ in range(12):
+            await leader.having(2, "node w1")
+            await leader.having(10)
+        assert leader.outside.story("/all") == [["+node w1"], ["-node w1"], ["+node w1"]]
+        await leader.having(55)
+        assert leader.outside.story("/all")[3:] == [["-node w1"]]
+
+
+async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_missed(autojump_clock):
+    async with leading() as leader:
+        await leader.add("all")
+        await leader.add("own", "default")
+        leader.outside.refused.add("/own")
+        await leader.having(6, "pod default/a")
+        assert leader.outside.tries.count("/own") == 5
+        (failing,) = state_problems(leader.api.store.view(), NOW)
+        assert failing.text() == (
+            "secret default/own: notifications do not reach this channel: it answers with the status 500."
+            " Next: orchestr8 notify test own -n default"
+        )
+        assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Ready", "Failing"]
+        leader.outside.refused.clear()
+        await trio.sleep(8 * MINUTE)
+        assert leader.outside.story("/own") == [["+pod default/a"]]
+        assert leader.outside.story("/all") == [["+pod default/a"], ["+secret default/own"], ["-secret default/own"]]
+
+
+def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_record():
+    alike = [problem(f"pod shop/p{number}") for number in range(50)]
+    flood = [problem(f"pod n{number}/{'x' * 2000}") for number in range(1000)]
+    notice = decide.next_notice(Record(), by_id([*alike, *flood]), {}, NOW)
+    assert sum(each.subject.namespace == "shop" for each in notice.opened.values()) == PROBLEMS_SHOWN
+    assert len(notice.opened) + notice.untold == 1050
+    told = decide.after_delivery(Record(), notice, NOW)
+    assert len(msgspec.json.encode(told)) < 2**19
+    later = decide.next_notice(told, by_id([*alike, *flood, problem("node w1")]), {}, NOW + dt.timedelta(hours=1))
+    assert [each.hurts for each in later.opened.values()] == ["node w1"]
+
+
+async def test_the_routes_need_the_rights_on_secrets_and_show_no_credential():
+    leader = Leader()
+    api = leader.api
+    await grant(api, "ann", "default", {"apiGroups": [""], "resources": ["secrets"], "verbs": ["*"]})
+    await api.made("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "plain"}})
+
+    async def statuses(namespace, **how):
+        one = f"{PATH}/{namespace}/chat"
+        asked = (("POST", one), ("GET", f"{PATH}?namespace={namespace}"), ("POST", f"{one}/test"), ("DELETE", one))
+        answers = [await api.call(method, path, HOOK, **how) for method, path in asked]
+        assert not any(b"KEY" in each.body or b'"data"' in each.body for each in answers)
+        return [each.status for each in answers]
+
+    assert await statuses("default", impersonate_user="ann") == [201, 200, 200, 200]
+    assert await statuses("kube-system", impersonate_user="ann") == [403] * 4
+    assert await statuses("default", impersonate_user="vera", impersonate_group="orchestr8:viewers") == [403] * 4
+    assert [(body["test"], is_guarded) for _, body, is_guarded in leader.outside.got] == [(True, True)]
+    assert (await api.call("DELETE", f"{PATH}/default/plain")).status == 404
+    for namespace, status in (("default", 400), ("kube-system", 201)):
+        assert (await api.call("POST", f"{PATH}/{namespace}/near", {"url": "http://127.0.0.1/"})).status == status
+
+
+async def test_status_metrics_and_notifications_agree_through_the_loss_of_the_leader_and_of_the_quorum(autojump_clock):
+    outside = Outside()
+
+    async def until(holds):
+        with trio.fail_after(3 * MINUTE):
+            while not holds():  # noqa: ASYNC110 - virtual
+                await trio.sleep(1)
+
+    async with world_of(seed=1, masters=3, workers=0, deliver=outside) as world:
+        await until(lambda: len(world.api()) == 3 and all(not deps.ready_fn() for deps in world.api()))
+        lost = made("PersistentVolumeClaim", metadata={"namespace": "default"}, status={"phase": "Lost"})
+        objects = (secret("all", "kube-system", url="https://example.org/all"), lost)
+        puts = (
+            Put(Key(each.kind, each.metadata.namespace, each.metadata.name), codec.encode(each)) for each in objects
+        )
+        await world.stores()[0].propose(Txn("user", (), tuple(puts)))
+        await until(lambda: outside.got)
+        (told,) = outside.got[0][1]["opened"]
+        for deps in world.api():
+            (shown,) = json.loads(json.dumps((await deps.status_fn())["problems"]))
+            assert shown["since"] and {**shown, "since": told["since"]} == told
+            text = (await ApiHandler(deps).handle(Request("GET", "/metrics", certificate=ADMIN))).body
+            assert [e.labels["hurts"] for e in samples(text) if e.name == "orchestr8_problem"] == [told["hurts"]]
+
+        first = outside.got[0][1]["master"]
+        await until(lambda: record.stored_keys(world.stores()[0].view()))
+        await world.masters[first].kill()
+        await until(lambda: len(outside.got) == 2)
+        second = outside.got[1][1]["master"]
+        await world.masters[second].kill()
+        await until(lambda: len(outside.got) == 3)
+        (last,) = world.masters.keys() - {first, second}
+        assert outside.story("/all") == [[f"+{told['hurts']}"], [f"+master {first}"], [f"+master {last}"]]
+        assert outside.got[2][1]["opened"][0]["reason"] == "NoQuorum"
