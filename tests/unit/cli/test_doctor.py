@@ -50,7 +50,8 @@ def test_the_exit_code_is_that_of_the_worst_problem(cli, api, problems, exit_cod
     assert sum(line.startswith("CHECK") for line in lines) == 2, "seven hosts are too wide for one table"
     assert all(f"{each.severity}: {each.text()}" in lines for each in problems)
     in_json = cli("doctor --all --json")
-    assert (in_json.exit_code, json.loads(in_json.stdout)) == (exit_code, as_json(report))
+    named = [as_json(each) | {"id": each.id, "subject": as_json(each.subject)} for each in report.problems]
+    assert (in_json.exit_code, json.loads(in_json.stdout)) == (exit_code, as_json(report) | {"problems": named})
 
 
 def test_it_says_of_a_problem_what_status_says(cli, api):
