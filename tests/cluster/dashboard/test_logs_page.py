@@ -37,7 +37,6 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     shop.delete("Pod", first)
     expect(lines).to_have_count(5)  # its last words, and the pod that replaces it
     tab.check_accessibility()
-    tab.screenshot("logs")
     shop.live_pods("logs-talk", 1)
     page.get_by_label("Level").select_option("error")
     expect(lines.locator("> span")).to_have_text([SHOWN])

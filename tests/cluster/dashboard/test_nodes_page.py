@@ -55,7 +55,6 @@ def _look(shop, visit):
     tile = tab.page.locator(".pod-grid li", has_text="w2")
     expect(tile).to_contain_text(re.compile(r"\d+ ready"))
     tab.check_accessibility()
-    tab.screenshot("nodes")
     tile.locator(".cells").click(position={"x": 8, "y": 8})
     expect(tab.page).to_have_url(re.compile("#/pod/"))
 
@@ -100,7 +99,6 @@ def _drain(cluster, shop, visit):
     expect(page.locator(".draining li")).to_have_text([re.compile("shop/nodes-held.* has to wait: .*nodes-held")])
     assert is_cordoned() and not shop.pods("nodes-alone")
     tab.check_accessibility()
-    tab.screenshot("node")
     button(tab, "Stop draining").click()
     expect(page.locator(".draining li")).to_contain_text("stays")
 
