@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.pods.log_lines import Line
+from orchestr8.api.pods.log_lines import LogLine
 from orchestr8.wakeup import Wakeup
 
 _LINE_OVERHEAD_BYTES = 200  # its time and names, so that empty lines fill a buffer too
@@ -38,7 +38,7 @@ class LogMerger:
 
     def __init__(self, hold_seconds: float) -> None:
         self._hold_seconds = hold_seconds
-        self._heap: list[tuple[float, int, Line, MergeSource]] = []
+        self._heap: list[tuple[float, int, LogLine, MergeSource]] = []
         self._arrivals = itertools.count()  # keeps lines of the same time in their order
         self._sources: set[MergeSource] = set()
         self._awaited: set[MergeSource] = set()  # behind, and without a line
@@ -54,7 +54,7 @@ class LogMerger:
             self._awaited.add(source)
         return source
 
-    async def put(self, source: MergeSource, lines: Sequence[Line]) -> None:
+    async def put(self, source: MergeSource, lines: Sequence[LogLine]) -> None:
         """Take lines, and wait while the source has too many waiting."""
         if not lines:
             return
@@ -87,7 +87,9 @@ class LogMerger:
         self._takes_sources = False
         self._changed.set()
 
-    async def run(self, send: Callable[[list[Line]], Awaitable[None]], on_live: Callable[[], Awaitable[None]]) -> None:
+    async def run(
+        self, send: Callable[[list[LogLine]], Awaitable[None]], on_live: Callable[[], Awaitable[None]]
+    ) -> None:
         """Send lines until the last source has ended after ``finish``. Call ``on_live`` once, when all is sent that
         the first sources were behind with."""
         is_live = False
@@ -103,10 +105,10 @@ class LogMerger:
                 with trio.move_on_at(self._held[0][0] if self._held else math.inf):
                     await self._changed.wait()
 
-    def _take(self, now: float) -> list[Line]:
+    def _take(self, now: float) -> list[LogLine]:
         while self._held and self._held[0][0] <= now:
             self._due_up_to = max(self._due_up_to, self._held.popleft()[1])
-        lines: list[Line] = []
+        lines: list[LogLine] = []
         taken_bytes = 0
         while self._heap and self._heap[0][0] <= self._due_up_to and not self._awaited:
             _, _, line, source = heapq.heappop(self._heap)
@@ -123,5 +125,5 @@ class LogMerger:
         return lines
 
 
-def _size(line: Line) -> int:
+def _size(line: LogLine) -> int:
     return len(line.text) + _LINE_OVERHEAD_BYTES

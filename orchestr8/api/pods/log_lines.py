@@ -35,7 +35,7 @@ _COLOUR = re.compile(rb"\x1b\[[0-9;:]*m")
 _TIME = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)")
 
 
-class Line(NamedTuple):
+class LogLine(NamedTuple):
     """Holds one line without its end. ``time`` is as the container's monitor wrote it, ``at`` the same in seconds since
     the epoch. ``level`` is one of LEVELS, or empty."""
 
@@ -47,7 +47,7 @@ class Line(NamedTuple):
     text: bytes
 
 
-class Source(msgspec.Struct, frozen=True, tag="source"):
+class LogSource(msgspec.Struct, frozen=True, tag="source"):
     """Announces a container whose log is read from now on."""
 
     pod: str
@@ -56,7 +56,7 @@ class Source(msgspec.Struct, frozen=True, tag="source"):
     deleted: bool = False
 
 
-class Note(msgspec.Struct, frozen=True, tag="note"):
+class LogNote(msgspec.Struct, frozen=True, tag="note"):
     """Says what is missing from the lines. ``code`` is that of an error, or empty where nothing has failed."""
 
     message: str
@@ -67,8 +67,8 @@ class Note(msgspec.Struct, frozen=True, tag="note"):
 class LogMessage(msgspec.Struct, frozen=True):
     """Holds one message of a worker. ``live``: all that had been written before the search began is sent."""
 
-    lines: tuple[Line, ...] = ()
-    events: tuple[Source | Note, ...] = ()
+    lines: tuple[LogLine, ...] = ()
+    events: tuple[LogSource | LogNote, ...] = ()
     live: bool = False
 
 
@@ -142,16 +142,16 @@ class LineReader:
         self._time = b"1970-01-01T00:00:00Z"
         self._unindented = b""
 
-    def feed(self, data: bytes) -> list[Line]:
+    def feed(self, data: bytes) -> list[LogLine]:
         *whole, self._rest = (self._rest + data).split(b"\n")
         return self._lines(whole) + (self.flush() if len(self._rest) > limits.LOG_LINE_BYTES else [])
 
-    def flush(self) -> list[Line]:
+    def flush(self) -> list[LogLine]:
         """Return what has come of a line that has no end yet."""
         rest, self._rest = self._rest, b""
         return self._lines([rest] if rest else [])
 
-    def _lines(self, stamped_lines: list[bytes]) -> list[Line]:
+    def _lines(self, stamped_lines: list[bytes]) -> list[LogLine]:
         lines = []
         for stamped in stamped_lines:
             time, _, text = stamped.partition(b" ")
@@ -167,7 +167,7 @@ class LineReader:
             if self._levels is None or level in self._levels:
                 stamp = self._time.decode()
                 if (at := _seconds(stamp)) >= self._not_before:
-                    lines.append(Line(at, stamp, self._pod, self._container, level, text))
+                    lines.append(LogLine(at, stamp, self._pod, self._container, level, text))
         return lines
 
 

@@ -17,7 +17,7 @@ Message = TypeVar("Message")
 _FIRST_MESSAGE_SECONDS = 5.0
 
 
-class Answer(Generic[Message]):
+class WorkerAnswer(Generic[Message]):
     """Iterates over a worker's messages. ``patience`` cancels the request unless the first of them comes in time."""
 
     def __init__(self, node: str, stream: WorkerStream, shape: type[Message], patience: trio.CancelScope) -> None:
@@ -26,7 +26,7 @@ class Answer(Generic[Message]):
         self._shape = shape
         self._patience = patience
 
-    def __aiter__(self) -> Answer[Message]:
+    def __aiter__(self) -> WorkerAnswer[Message]:
         return self
 
     async def __anext__(self) -> Message:
@@ -46,10 +46,10 @@ class Answer(Generic[Message]):
 @asynccontextmanager
 async def ask_worker(
     sessions: Sessions, node: str, method: str, params: dict[str, Any], shape: type[Message]
-) -> AsyncIterator[Answer[Message]]:
+) -> AsyncIterator[WorkerAnswer[Message]]:
     """Open a stream to a worker for the length of the block. Raises Unavailable, and what the worker raises."""
     with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as patience:
         async with sessions.open_stream(node, method, params) as stream:
-            yield Answer(node, stream, shape, patience)
+            yield WorkerAnswer(node, stream, shape, patience)
     if patience.cancelled_caught:
         raise Unavailable(f"node {node} does not answer within {_FIRST_MESSAGE_SECONDS:.0f} s")

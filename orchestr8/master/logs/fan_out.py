@@ -17,12 +17,12 @@ import msgspec
 import trio
 
 from orchestr8.api import selectors
-from orchestr8.api.pods.log_lines import Line, LogMessage, LogSearch, Note, Source
+from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
 from orchestr8.master.apiserver.messages import ClientGone, Send
-from orchestr8.master.apiserver.worker_answers import Answer, ask_worker
+from orchestr8.master.apiserver.worker_answers import WorkerAnswer, ask_worker
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
@@ -49,13 +49,15 @@ def expects_more(view: View, pods: Sequence[Pod], workload: StoredObject | None)
     return workload is not None and workload.key.kind != "Job" and view.stored(*workload.key) is not None
 
 
-def _notes_on(pods: Iterable[Pod], search: LogSearch) -> Iterator[Note]:
+def _notes_on(pods: Iterable[Pod], search: LogSearch) -> Iterator[LogNote]:
     """Yield what no worker will say."""
     for pod in pods:
         if search.container and all(each.name != search.container for each in pod.spec.all_containers):
-            yield Note(f"container {search.container[:80]} is not valid for pod {pod.metadata.name}", BadRequest.code)
+            yield LogNote(
+                f"container {search.container[:80]} is not valid for pod {pod.metadata.name}", BadRequest.code
+            )
         elif not pod.spec.node_name and not search.follow:
-            yield Note(f"pod {pod.metadata.name} does not have a host assigned", BadRequest.code)
+            yield LogNote(f"pod {pod.metadata.name} does not have a host assigned", BadRequest.code)
 
 
 @dataclass(slots=True)
@@ -171,19 +173,21 @@ class FanOut:
             node.retry_at = trio.current_time() + _RETRY_SECONDS
             if node.failure != failure.code:
                 node.failure = failure.code
-                await self._tell(Note(f"logs are missing: {failure.message}", failure.code, name))
+                await self._tell(LogNote(f"logs are missing: {failure.message}", failure.code, name))
         finally:
             node.wanted_until = None
             self._merger.remove(source)
 
-    async def _take_messages(self, name: str, answer: Answer[LogMessage], source: MergeSource) -> Orchestr8Error | None:
+    async def _take_messages(
+        self, name: str, answer: WorkerAnswer[LogMessage], source: MergeSource
+    ) -> Orchestr8Error | None:
         """Pass on a node's messages, and return the error that ends them."""
         node = self._nodes[name]
         try:
             async for message in answer:
                 if node.failure:
                     node.failure = ""
-                    await self._tell(Note(f"node {name} answers again", node=name))
+                    await self._tell(LogNote(f"node {name} answers again", node=name))
                 await self._tell(*message.events)
                 for line in message.lines:
                     node.positions[f"{line.pod}/{line.container}"] = line.at
@@ -197,7 +201,7 @@ class FanOut:
             return error
         return None
 
-    async def _send_lines(self, lines: list[Line]) -> None:
+    async def _send_lines(self, lines: list[LogLine]) -> None:
         await self._write(
             {
                 "type": "line",
@@ -210,7 +214,7 @@ class FanOut:
             for line in lines
         )
 
-    async def _tell(self, *events: Source | Note) -> None:
+    async def _tell(self, *events: LogSource | LogNote) -> None:
         if events:
             await self._write(msgspec.to_builtins(events))
 

@@ -45,7 +45,11 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(page.get_by_role("log")).to_have_text("No line.")
     page.get_by_label("Deleted pods too").check()
     expect(lines).to_have_text([re.compile(f"{first} \\(deleted\\) goodbye")])
+    page.evaluate("() => { WebSocket = class extends WebSocket { last = (window.socket = this); }; }")
     page.get_by_label("Since").select_option("3600")
+    page.evaluate("socket.close()")
+    expect(page.get_by_text("interrupted, connecting again")).to_be_visible()
+    expect(page.get_by_text("following", exact=True)).to_be_visible()
     command = "orchestr8 logs deployment/logs-talk -n shop --all-containers -f --grep GOODBYE --since 60m --deleted"
     expect(page.locator(".page-command code")).to_have_text(command)
     page.reload()

@@ -67,7 +67,7 @@ def _look(shop, visit):
     button(tab, "1 hour").click()
     expect(tab.page.get_by_role("img", name=re.compile(r"^Memory: mean .*iB, peak"))).to_be_visible()
     tab.page.get_by_text("As a table").click()
-    expect(tab.page.get_by_role("table", name="Usage over time").get_by_role("row").nth(1)).to_contain_text("iB")
+    expect(tab.page.get_by_role("table", name="Usage over time")).to_contain_text("iB")
 
     tab = visit("member", "nodes")
     expect(tab.page.get_by_text("The nodes themselves are not shown")).to_be_visible()

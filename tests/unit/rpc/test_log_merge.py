@@ -10,12 +10,12 @@ import trio
 import trio.testing
 
 from orchestr8 import limits
-from orchestr8.api.pods.log_lines import Line
+from orchestr8.api.pods.log_lines import LogLine
 from orchestr8.rpc.log_merge import LogMerger
 
 
 def lines(*times, size=1):
-    return [Line(at, "", "", "", "", b"x" * size) for at in times]
+    return [LogLine(at, "", "", "", "", b"x" * size) for at in times]
 
 
 @asynccontextmanager

@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.pods.log_lines import Line, LineReader, LogSearch, Note, Source, default_container
+from orchestr8.api.pods.log_lines import LineReader, LogLine, LogNote, LogSearch, LogSource, default_container
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
@@ -34,7 +34,7 @@ _MICROSECOND = 1e-6
 class _Log:
     """Holds one log to read. ``tail_lines`` is None for all of it."""
 
-    source: Source
+    source: LogSource
     open: Callable[[LogOptions], AbstractAsyncContextManager[AsyncIterator[bytes]]]
     tail_lines: int | None
 
@@ -65,7 +65,7 @@ class _Search:
         self._known: set[str] = set()  # ids of containers that are read, were read, or are not to be
 
     async def run(self) -> None:
-        notes: list[Note] = []
+        notes: list[LogNote] = []
         kept = await self._deleted.of_namespace(self._search.namespace_uid) if self._search.deleted else []
         logs = [*self._of_deleted(kept, notes), *self._at_start(notes)]
         await self._announce(*notes)  # even none: the master learns that this node has begun
@@ -103,7 +103,7 @@ class _Search:
                     (task, each.name) for each in pod.spec.all_containers if search.wants_container(each.name, default)
                 )
 
-    def _at_start(self, notes: list[Note]) -> Iterator[_Log]:
+    def _at_start(self, notes: list[LogNote]) -> Iterator[_Log]:
         search = self._search
         for task, name in self._containers():
             runs = _runs(task, name)
@@ -114,9 +114,9 @@ class _Search:
             if len(runs) > search.previous:
                 yield self._log(task, name, runs[-2 if search.previous else -1], None if is_new else search.tail_lines)
             elif search.previous:
-                notes.append(Note(f"previous terminated {where} not found", BadRequest.code))
+                notes.append(LogNote(f"previous terminated {where} not found", BadRequest.code))
             elif not (search.follow or task.is_ending or task.status.has_finished):
-                notes.append(Note(f"{where} is waiting to start", BadRequest.code))
+                notes.append(LogNote(f"{where} is waiting to start", BadRequest.code))
 
     def _started_since(self) -> list[_Log]:
         runs = {run: (task, name) for task, name in self._containers() for run in _runs(task, name)}
@@ -125,23 +125,23 @@ class _Search:
         return logs
 
     def _log(self, task: PodTask, container: str, container_id: str, tail_lines: int | None) -> _Log:
-        source = Source(task.name.name, container, self._context.settings.node_name)
+        source = LogSource(task.name.name, container, self._context.settings.node_name)
         return _Log(source, lambda options: self._context.runtime.logs(container_id, options), tail_lines)
 
-    def _of_deleted(self, kept: list[DeletedPod], notes: list[Note]) -> Iterator[_Log]:
+    def _of_deleted(self, kept: list[DeletedPod], notes: list[LogNote]) -> Iterator[_Log]:
         search, node = self._search, self._context.settings.node_name
         readable = {task.name.uid for task, _ in self._containers() if task.observed.containers}
         pods = [pod for pod in kept if pod.uid not in readable and self._is_wanted(pod.name, pod.labels)]
         if len(pods) > limits.DELETED_LOGS_READ:
             shown = f"the last {limits.DELETED_LOGS_READ} of {len(pods)} deleted pods of node {node} are read"
-            notes.append(Note(f"{shown}: name a pod or narrow the selector for others"))
+            notes.append(LogNote(f"{shown}: name a pod or narrow the selector for others"))
         for pod in pods[: limits.DELETED_LOGS_READ]:
             for log in pod.logs:
                 if log.previous == search.previous and search.wants_container(log.container, pod.default_container):
                     yield self._kept_log(pod, log)
 
     def _kept_log(self, pod: DeletedPod, log: KeptLog) -> _Log:
-        source = Source(pod.name, log.container, self._context.settings.node_name, deleted=True)
+        source = LogSource(pod.name, log.container, self._context.settings.node_name, deleted=True)
         return _Log(source, lambda _: contextlib.aclosing(self._deleted.read(pod, log)), self._search.tail_lines)
 
     # -- reading ----------------------------------------------------------------------------------------------
@@ -154,7 +154,7 @@ class _Search:
             pass  # it was removed in this moment
         except (Orchestr8Error, OSError) as error:
             where = f"{log.source.pod}/{log.source.container}"
-            await self._announce(Note(f"the log of {where} cannot be read: {error}", Orchestr8Error.code))
+            await self._announce(LogNote(f"the log of {where} cannot be read: {error}", Orchestr8Error.code))
         finally:
             self._merger.remove(source)
 
@@ -165,7 +165,8 @@ class _Search:
         moment = dt.datetime.fromtimestamp(since, dt.UTC) if since is not None else None
         if tail_lines is not None and (log.source.deleted or (tail_lines and (search.match or search.level))):
             # Counting first reads the log twice, but holds none of it in memory.
-            tail_lines, skipped = None, max(await self._count(log, since, moment) - tail_lines, 0)
+            skipped = max(await self._count(log, since, moment) - tail_lines, 0)
+            tail_lines = None
         options = LogOptions(
             follow=search.follow,
             marks_end=True,
@@ -191,10 +192,10 @@ class _Search:
                 count += len(reader.feed(piece))
         return count + len(reader.flush())
 
-    async def _send(self, lines: list[Line]) -> None:
+    async def _send(self, lines: list[LogLine]) -> None:
         await self._stream.send({"lines": [list(line) for line in lines]})
 
-    async def _announce(self, *events: Source | Note) -> None:
+    async def _announce(self, *events: LogSource | LogNote) -> None:
         await self._stream.send({"events": msgspec.to_builtins(events)})
 
 
