@@ -16,7 +16,7 @@ const NAMESPACE = "orchestr8.namespace";
 const part = (id) => document.getElementById(id);
 const problemCount = h("span", { class: "badge", hidden: true });
 let namespace = sessionStorage.getItem(NAMESPACE) ?? "";
-let stateBefore = "connecting";
+let stateBefore = "connecting", mastersBefore;
 
 await beginSession();
 await joinStream();
@@ -76,13 +76,15 @@ function drawConnection({ name, tone, text, master, revision }) {
   if (part("connection").textContent !== text) fill(part("connection"), status(tone, text));
   if (master) part("connection").title = `Master ${master}, revision ${revision}`;
   if (!isPaused() && !document.hidden) updateAges();
-  if (name === stateBefore) return;
-  if (stateBefore !== "connecting" || name !== "live") say(`Connection: ${text}`, "spoken");
-  stateBefore = name;
-  const isLost = name === "reconnecting" || name === "no quorum";
-  const said = name === "reconnecting" ? "does not answer" : "has no quorum; another master may have one";
-  part("elsewhere").hidden = !isLost || !session.masters.length;
-  fill(part("elsewhere"), h("span", `${master ?? "This master"} ${said}.`), session.masters.map(moveButton));
+  if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live")) say(`Connection: ${text}`, "spoken");
+  if (name !== stateBefore || session.masters !== mastersBefore) drawElsewhere(name, master);
+  [stateBefore, mastersBefore] = [name, session.masters];
+}
+
+function drawElsewhere(state, master) {
+  const said = { reconnecting: "does not answer", "no quorum": "has no quorum; another master may have one" }[state];
+  part("elsewhere").hidden = !said || !session.masters.length;
+  fill(part("elsewhere"), said && h("span", `${master ?? "This master"} ${said}.`), session.masters.map(moveButton));
 }
 
 /** Returns a button that opens this page on another master. Cookies stay with their host, so it takes a link. */

@@ -18,6 +18,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.dashboard import live
 from orchestr8.master.dashboard.sessions import Sessions
+from orchestr8.pki.ca import BACKDATED
 from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api
 
 SESSION = "/orchestr8/v1/session"
@@ -26,7 +27,7 @@ YEAR_SECONDS = 365 * 86_400
 
 
 def certificate(name: str, *groups: str, seconds: float = YEAR_SECONDS) -> ClientCertificate:
-    return ClientCertificate(name, groups, "ca", EPOCH_SECONDS - 60, EPOCH_SECONDS + seconds)
+    return ClientCertificate(name, groups, "ca", EPOCH_SECONDS - BACKDATED.total_seconds(), EPOCH_SECONDS + seconds)
 
 
 ROOT = certificate("root", "system:masters")

@@ -96,7 +96,7 @@ async def test_a_session_slides_but_not_beyond_its_certificate(autojump_clock):
 async def test_sessions_and_links_end_when_their_certificate_is_revoked():
     m1, _ = masters()
     browser, code, trust = await log_in(m1, who=ROOT), await new_code(m1), m1.deps.trust
-    trust.use(trust.authorities, {"root": m1.deps.clock.now().timestamp()})
+    trust.use(trust.authorities, {"root": int(m1.deps.clock.now().timestamp())})
     assert (await browser.status_at(m1), (await open_link(m1, code)).status) == (401, 401)
 
 

@@ -25,7 +25,7 @@ export async function beginSession() {
   if (!isIn) await ask(refusal);
   whenLoggedOut(logInAgain);
   addEventListener("storage", ({ key }) => key === LOGGED_OUT && localStorage.getItem(key) && location.reload());
-  addEventListener("storage", ({ key }) => key === KEY && refresh());
+  addEventListener("storage", ({ key }) => key === KEY && succeeds(renew()));
   setInterval(() => refresh().then(findMasters), RENEW_MS);
   findMasters();
 }
@@ -40,9 +40,9 @@ export async function useLink(code = here().query.get("login")) {
   );
 }
 
-/** Renews the session, and learns of new namespaces. A failure shows in the header. */
+/** Renews the session, and learns of new namespaces. A master that does not answer shows in the header. */
 export function refresh() {
-  return succeeds(renew());
+  return renew().catch((error) => error.status === 401 && logInAgain());
 }
 
 export async function logOut() {
@@ -55,14 +55,15 @@ export async function logOut() {
 
 /** Resolves to whether a refused request is worth sending again: it is not if the session was never the reason. */
 async function logInAgain() {
-  if (!asking && (await succeeds(renew()))) return false;
+  if (!asking && (await renew().then(() => true, (error) => error.status !== 401))) return false;
   await ask("Your session has ended. The page stays as it is.");
   findMasters();
   return true;
 }
 
 async function findMasters() {
-  session.masters = (await api.get(`${SESSION}/masters`).catch(() => session)).masters;
+  const { masters } = await api.get(`${SESSION}/masters`).catch(() => session);
+  session.masters = masters.toSorted((one, other) => one.name.localeCompare(other.name));
 }
 
 async function logIn(path, headers) {

@@ -16,6 +16,7 @@ export async function may(need) {
 export async function missingRight(need) {
   for (const each of [need ?? []].flat().map(withResource)) {
     const isAllowed = allows(await rules(""), each) || (each.namespace && allows(await rules(each.namespace), each));
+    if (!isAllowed && each.verb === "*") return "You lack the rights of an administrator.";
     if (!isAllowed) {
       const where = each.namespace ? ` in the namespace ${each.namespace}` : "";
       return `You lack the right to ${each.verb} ${each.path ?? each.resource}${where}.`;

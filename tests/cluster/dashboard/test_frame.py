@@ -1,0 +1,128 @@
+"""The frame and the first page: whose problems they show, the keyboard, long lists, and one stream for many tabs."""
+
+import re
+from contextlib import nullcontext
+
+from playwright.sync_api import expect
+
+from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.manifests import config_map, container, pod
+from tests.cluster.space import Space
+
+# Pages of the tests' own, made of what every page is made of.
+FOLLOW_CONFIG_MAPS = """async (name) => {
+  const { follow } = await import("/ui/lib/live.js");
+  const { fill, path } = await import("/ui/lib/ui.js");
+  const draw = (items) => fill(document.querySelector("main"), items.map((each) => each.data.text).join());
+  await follow(`${path("ConfigMap", "shop")}?fieldSelector=metadata.name=${name}`, draw, new AbortController().signal);
+}"""
+SHOW_LONG_TABLE = """async () => {
+  const { fill, h, table } = await import("/ui/lib/ui.js");
+  const columns = [{ title: "Name", cell: (row) => `row-${row.n}` }, { title: "Rest", cell: (row) => row.n % 7 }];
+  const list = table({ label: "Rows", columns, key: (row) => row.n });
+  fill(document.querySelector("main"), h("h1", "Rows"), list);
+  list.show(Array.from({ length: 5000 }, (_, n) => ({ n })));
+}"""
+
+
+def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(cluster, shop, visit):
+    admin, member, default = visit("admin"), visit("member"), Space(cluster.api, "default")
+    broken = container(image=HOSTILE)
+    shop.create(pod("frame-own", broken))
+    default.create(pod("frame-foreign", broken))
+
+    def card(tab, name):
+        return tab.page.locator(".problem", has_text=name)
+
+    for tab in (admin, visit("viewer")):
+        expect(card(tab, "frame-foreign")).to_be_visible()
+        expect(tab.page.locator(".tiles")).to_contain_text("Masters3/3Nodes ready2/2")
+    expect(card(member, "frame-own")).to_contain_text("<img src=x onerror=alert(1)>")
+    expect(card(member, "frame-own").locator("code")).to_contain_text("orchestr8 ")
+    expect(card(member, "frame-foreign")).to_have_count(0)
+    expect(member.page.locator(".tiles")).to_be_hidden()
+    assert not re.search("[\x1b\x07\u202e]", member.page.locator("main").text_content())
+    admin.check_accessibility()
+    admin.screenshot("problems")
+
+    admin.page.get_by_role("button", name="Pause").click()
+    default.delete("Pod", "frame-foreign", gracePeriodSeconds=0)
+    card(member, "frame-own").get_by_role("link").first.click()
+    expect(member.page).to_have_url(re.compile("#/pod/shop/frame-own$"))
+    member.page.go_back()
+    shop.delete("Pod", "frame-own", gracePeriodSeconds=0)
+    expect(card(member, "frame-own")).to_have_count(0)
+    expect(admin.page.locator("#connection")).to_contain_text("paused, as of")
+    expect(card(admin, "frame-foreign")).to_be_visible()
+    admin.page.get_by_role("button", name="Pause").click()
+    expect(card(admin, "frame-foreign")).to_have_count(0)
+
+
+def test_the_keyboard_reaches_all_and_a_phone_too(cluster, visit):
+    tab = visit("viewer")
+    page, keyboard = tab.page, tab.page.keyboard
+    keyboard.press("Tab")
+    keyboard.press("Enter")
+    expect(page.locator("main")).to_be_focused()
+    keyboard.type("gn")
+    expect(page.get_by_role("heading", name="Nodes", level=1)).to_be_focused()
+    keyboard.type("/gm?")
+    expect(page.get_by_role("searchbox").first).to_have_value("gm?")
+    keyboard.press("Control+k")
+    keyboard.type("node w2")
+    expect(page.get_by_role("dialog").get_by_role("option")).to_have_count(1)
+    tab.check_accessibility()
+    keyboard.press("Enter")
+    expect(page.get_by_role("heading", name="w2", level=1)).to_be_focused()
+    keyboard.type("?")
+    expect(page.get_by_role("dialog", name="Keys")).to_contain_text("g nNodes")
+    keyboard.press("Escape")
+
+    with tab.narrow():
+        page.get_by_role("button", name="Menu").click()
+        page.get_by_role("navigation").get_by_role("link", name="Masters").click()
+        expect(page.get_by_role("heading", name="Masters", level=1)).to_be_visible()
+        expect(page.get_by_role("navigation")).to_be_hidden()
+    for nonsense in ("nosuch", "..%2Fmain", "pod/shop/.."):
+        tab.go(nonsense)
+        expect(page.locator("main .notice")).to_be_visible()
+
+
+def test_a_long_table_draws_only_what_is_seen_and_still_finds_all(cluster, visit):
+    tab = visit("viewer")
+    page = tab.page
+    page.evaluate(SHOW_LONG_TABLE)
+    for screen in (nullcontext(), tab.narrow()):
+        with screen:
+            page.locator(".scroller").press("End")
+            expect(page.get_by_role("cell", name="row-4999")).to_be_visible()
+            assert page.locator("*").count() <= 1_500
+            page.locator(".scroller").press("Home")
+            expect(page.get_by_role("cell", name="row-0")).to_be_visible()
+    page.get_by_role("searchbox").fill("ROW-432")
+    for _ in range(2):
+        page.get_by_role("button", name="Name").click()
+    expect(page.locator("td:first-child")).to_have_text([*(f"row-{n}" for n in range(4329, 4319, -1)), "row-432"])
+
+
+def test_seven_tabs_share_one_stream_which_outlives_the_tab_that_reads_it(cluster, shop, visit):
+    shop.create(config_map("frame-a", text="first"), config_map("frame-b", text="first"))
+    leader = visit("member")
+    readers = set()
+    leader.page.context.on("request", lambda request: "/v1/live" in request.url and readers.add(request.frame.page))
+    tabs = [visit.open(f"{visit.server()}/ui/", beside=leader) for _ in range(6)]  # more than a browser's connections
+    for number, tab in enumerate(tabs):
+        tab.wait_drawn()
+        tab.page.evaluate(FOLLOW_CONFIG_MAPS, f"frame-{'ab'[number % 2]}")
+
+    def change_and_see(text, shown):
+        for name in ("frame-a", "frame-b"):
+            shop.patch("ConfigMap", name, {"data": {"text": text}})
+        for tab in tabs:
+            expect(tab.page.locator("main")).to_have_text(shown)
+
+    change_and_see(HOSTILE, HOSTILE_SHOWN)
+    assert readers == {leader.page}
+    leader.page.close()
+    change_and_see("last", "last")
+    assert len(readers) == 2

@@ -1,0 +1,102 @@
+"""People log in by link, token and certificate, and are logged out without losing what they typed."""
+
+import base64
+import pty
+import re
+import select
+import subprocess
+
+import yaml
+from playwright.sync_api import expect
+
+from tests.cluster.cluster import ORCHESTR8
+from tests.cluster.dashboard.people import login_link
+from tests.cluster.lab.registry import BUSYBOX
+
+
+def login_dialog(tab):
+    return tab.page.get_by_role("dialog", name="Log in to orchestr8")
+
+
+def paste(tab, text):
+    tab.page.get_by_label("Link or token").fill(text)
+    tab.page.get_by_role("button", name="Log in", exact=True).click()
+
+
+def on_a_terminal(cluster, *words):
+    ours, theirs = pty.openpty()
+    environment = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={cluster.lab.folder / 'client'}"]
+    with open(ours, "rb", buffering=0) as screen, open(theirs, "wb") as terminal:
+        subprocess.run(cluster.lab.outside_command([*environment, ORCHESTR8, *words]), stdout=terminal, check=True)
+        shown = b""
+        while not re.search(rb"login=\S+\s", shown) and select.select([screen], [], [], 10)[0]:
+            shown += screen.read(4096)
+        return shown.decode()
+
+
+def test_a_link_opens_its_object_once_and_a_new_login_keeps_the_page(cluster, shop, people, visit):
+    printed = on_a_terminal(
+        cluster, "run", "login", "-n", "shop", f"--image={BUSYBOX}", "--restart=Never", "--", "true"
+    )
+    link = re.search(r"https://\S+", printed)[0]
+    tab = visit.open(link)
+    expect(tab.page.locator("h1")).to_contain_text("login")
+    assert tab.page.url.endswith("/ui/#/pod/shop/login")
+    shop.delete("Pod", "login")
+
+    late = visit.open(link.replace(link.split("/ui/")[0], visit.server("m3")))
+    expect(login_dialog(late)).to_contain_text("this link was used already")
+    late.check_accessibility()
+
+    tab.go("nodes")
+    tab.page.get_by_role("searchbox").first.fill("half a thou")
+    tab.page.context.clear_cookies()
+    tab.page.get_by_label("Namespace", exact=True).focus()
+    expect(login_dialog(tab)).to_contain_text("Your session has ended")
+    tab.page.keyboard.press("Escape")
+    paste(tab, cluster.cli("dashboard"))
+    expect(login_dialog(tab)).to_have_count(0)
+    expect(tab.page.get_by_role("searchbox").first).to_have_value("half a thou")
+
+
+def test_a_session_of_a_token_ends_with_its_account_and_a_logout_with_all_tabs(cluster, shop, people, visit):
+    shop.create({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "login"}})
+    token = cluster.api.request("POST", shop.path("ServiceAccount", "login", "token"), {})["status"]["token"]
+    tab = visit.open(f"{visit.server()}/ui")
+    paste(tab, f"{token}ü")
+    expect(login_dialog(tab)).to_contain_text("This token is not valid here")
+    paste(tab, f" {token} ")
+    expect(tab.page.locator("#user")).to_have_text("system:serviceaccount:shop:login")
+    assert tab.page.evaluate("document.cookie") == ""
+    shop.delete("ServiceAccount", "login")
+    tab.page.get_by_role("link", name="Workloads").click()
+    paste(tab, login_link(people["viewer"], visit.server()))
+    expect(tab.page.locator("#user")).to_have_text("viewer")
+
+    second = visit.open(f"{visit.server()}/ui/", beside=tab)
+    second.wait_drawn()
+    cookies, key = tab.page.context.cookies(), tab.page.evaluate("localStorage['orchestr8.key']")
+    tab.page.get_by_role("button", name="Log out").click()
+    for each in (tab, second):
+        expect(login_dialog(each)).to_be_visible()
+        expect(each.page.locator("#frame")).to_be_hidden()
+    tab.page.context.add_cookies(cookies)
+    with_copy = "(key) => fetch('/api/v1/pods', {headers: {authorization: `Session ${key}`}}).then((r) => r.status)"
+    assert tab.page.evaluate(with_copy, key) == 401
+
+
+def test_a_certificate_logs_in_by_itself_but_not_for_another_site(cluster, people, visit):
+    user = yaml.safe_load((cluster.lab.folder / "member.kubeconfig").read_text())["users"][0]["user"]
+    pem = {
+        part: base64.b64decode(user[f"client-{name}-data"]) for part, name in (("cert", "certificate"), ("key", "key"))
+    }
+    tab = visit.open(f"{visit.server()}/ui/", client_certificates=[{"origin": visit.server(), **pem}])
+    expect(tab.page.locator("#user")).to_have_text("member")
+    expect(tab.page.get_by_label("Namespace", exact=True).locator("option")).to_have_text(["shop"])
+
+    elsewhere = visit.open(f"{visit.server('m2')}/version", beside=tab)
+    link = f"{visit.server()}/orchestr8/v1/session/link"
+    for page, status in ((tab.page, 200), (elsewhere.page, 401)):
+        with page.expect_response(link) as answer:
+            page.evaluate("(url) => void fetch(url, {method: 'POST', mode: 'no-cors', credentials: 'include'})", link)
+        assert answer.value.status == status

@@ -1,0 +1,65 @@
+"""The Masters page, and what the dashboard does while masters die."""
+
+import re
+
+from playwright.sync_api import expect
+
+from tests.cluster.api import until
+
+
+def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, visit):
+    tab = visit("admin", "masters")
+    page = tab.page
+    expect(page.get_by_role("table", name="Masters").get_by_text("connected")).to_have_count(3)
+    expect(page.locator("main")).to_contain_text(re.compile(r"fsync, 99 %[\d.]+ ms.*One version"))
+    expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible()
+    page.get_by_role("button", name="Back up now").first.click()
+    expect(page.get_by_role("status")).to_contain_text("The backup is made.")
+    expect(page.get_by_role("table", name="Backups")).to_contain_text("by hand")
+    tab.check_accessibility()
+    tab.screenshot("masters")
+    follower = next(name for name in ("m1", "m2") if name != cluster.leader())
+    page.get_by_role("button", name=f"Let {follower} lead").click()
+    page.get_by_role("dialog").get_by_role("button", name=f"Let {follower} lead").click()
+    expect(page.get_by_role("status")).to_contain_text(f"{follower} leads.")
+    until(f"{follower} leads", cluster.leader, holds=lambda name: name == follower)
+
+    page = visit("viewer", "masters").page
+    expect(page.locator("main")).to_contain_text("Only administrators may list backups")
+    button = page.get_by_role("button", name="Back up now").first
+    expect(button).to_be_disabled()
+    button.press("Enter")
+    expect(page.get_by_role("status")).to_contain_text("You lack the right")
+    expect(visit("member", "masters").page.locator("main")).to_contain_text("right to get /orchestr8/v1/status")
+
+
+def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, visit):
+    tab = visit("admin", "masters")
+    page = tab.page
+    header, button = page.locator("#connection"), page.get_by_role("button", name="Back up now").first
+    expect(header).to_have_text("live")
+    page.locator("#elsewhere button").first.wait_for(state="attached")
+
+    cluster.kill("m1", "master")
+    expect(header).to_contain_text(re.compile(r"reconnecting, as of \d+ s ago"))
+    expect(button).to_be_disabled()
+    page.get_by_role("button", name="Continue on m2").click()
+    expect(page).to_have_url(f"{visit.server('m2')}/ui/#/masters")
+    expect(page.get_by_role("row", name="m1 not reached")).to_be_visible()
+    expect(header).to_have_text("live")
+
+    cluster.kill("m3", "master")
+    expect(header).to_contain_text(re.compile(r"read-only: no quorum, as of \d+ s ago"))
+    expect(button).to_have_attribute("title", re.compile("no quorum"))
+    tab.check_accessibility()
+    alone = visit("viewer", master="m2")
+    expect(alone.page.locator(".problem", has_text="quorum").first).to_be_visible()
+    alone.screenshot("no-quorum")
+    alone.go("nodes")
+    expect(alone.page.get_by_role("link", name="w1").first).to_be_visible()
+
+    cluster.kill("m2", "master")
+    for name in ("m1", "m2", "m3"):
+        cluster.start_master(name)
+    expect(header).to_have_text("live", timeout=60_000)
+    expect(button).to_be_enabled()
