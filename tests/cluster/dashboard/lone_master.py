@@ -18,13 +18,15 @@ from tests.ports import free_port
 class LoneMaster:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        port = free_port()
+        self.pid = 0
+        port, rpc_port = free_port(), free_port()
+        self.rpc_address = f"127.0.0.1:{rpc_port}"
         self.server = f"https://127.0.0.1:{port}"
         self.environment = {
             "HOME": str(folder),
             "KUBECONFIG": str(folder / "admin"),
             "ORCHESTR8_MASTER_API_PORT": str(port),
-            "ORCHESTR8_MASTER_RPC_PORT": str(free_port()),
+            "ORCHESTR8_MASTER_RPC_PORT": str(rpc_port),
             "ORCHESTR8_MASTER_LISTEN": "127.0.0.1",
         }
         self.config = f"--config={folder}/master.toml"
@@ -41,8 +43,8 @@ class LoneMaster:
 
 
 @contextmanager
-def lone_master() -> Iterator[tuple[LoneMaster, int]]:
-    """Yield the master, which has the namespace shop and its member, and its process id."""
+def lone_master() -> Iterator[LoneMaster]:
+    """Yield the master, which has the namespace shop and its member."""
     with tempfile.TemporaryDirectory() as folder, (Path(folder) / "log").open("w") as log:
         master = LoneMaster(Path(folder))
         where = ("--name=m1", "--address=127.0.0.1", f"--data-dir={folder}/data", master.config)
@@ -53,6 +55,7 @@ def lone_master() -> Iterator[tuple[LoneMaster, int]]:
                 until("the master is ready", lambda: api.get("/api/v1/namespaces/default"), holds=bool, seconds=90)
                 api.request("POST", "/api/v1/namespaces", {"metadata": {"name": SHOP}}, timeout_seconds=20)
                 Space(api, SHOP).create_through(MEMBER_BINDING)
-                yield master, process.pid
+                master.pid = process.pid
+                yield master
             finally:
                 process.terminate()

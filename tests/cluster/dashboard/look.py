@@ -19,7 +19,7 @@ def main() -> None:
     parser.add_argument("-f", dest="files", action="append", default=[], help="objects to apply first")
     parser.add_argument("--as", dest="who", choices=KUBECONFIG_OPTIONS, default="admin")
     options = parser.parse_args()
-    with lone_master() as (master, _), chromium() as browser:
+    with lone_master() as master, chromium() as browser:
         for file in options.files:
             master.cli("apply", "-f", file)
         tab = Tab(new_profile(browser), login_link(master.api(options.who), master.server))

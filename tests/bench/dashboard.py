@@ -1,0 +1,180 @@
+"""``python -m tests.bench.dashboard [--quick]``: what the dashboard costs a browser and a master.
+
+One real master on 127.0.0.1 with 5,000 running pods on 50 hollow nodes, and Chromium on the same machine. Each visit is
+a new profile with an empty cache, which logs in by a link.
+"""
+
+from __future__ import annotations
+
+import argparse
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from itertools import count
+from pathlib import Path
+
+from playwright.sync_api import Browser
+
+from orchestr8.cli.http import MERGE, ApiClient
+from orchestr8.client import access
+from tests.bench import machine
+from tests.bench.figures import Figure, Series
+from tests.bench.objects import DEPLOYMENTS, PODS, deployment
+from tests.bench.run import Run
+from tests.cluster.api import until
+from tests.cluster.dashboard.browser import Tab, chromium, new_profile
+from tests.cluster.dashboard.lone_master import LoneMaster, lone_master
+from tests.cluster.dashboard.people import login_link
+
+_PODS_PER_NODE, _WRITERS = 100, 10
+_RUNNING = {
+    "phase": "Running",
+    "conditions": [{"type": name, "status": "True"} for name in ("PodScheduled", "ContainersReady", "Ready")],
+    "containerStatuses": [{"name": "c", "ready": True, "started": True, "state": {"running": {}}}],
+}
+_RECORD = """
+window.shift = 0;
+new PerformanceObserver((list) => list.getEntries().forEach((each) => (shift += each.value)))
+  .observe({ type: "layout-shift", buffered: true });
+window.when = (holds) => new Promise((done) => new MutationObserver((_, observer) => {
+  if (holds()) observer.disconnect(), requestAnimationFrame(() => done(Date.now()));
+}).observe(document, { childList: true, subtree: true }));
+window.drawn = when(() => document.querySelector("main h1")).then((time) => time - performance.timeOrigin);
+"""
+_BYTES = "performance.getEntries().reduce((sum, each) => sum + (each.transferSize ?? 0), 0)"
+_numbers = count()
+
+
+def measure(nodes: int, browsers: int, rounds: int, seconds: float) -> list[Figure]:
+    with lone_master() as master, _hollow_nodes(master, nodes):
+        _fill(master, nodes)
+        pods = f"{nodes * _PODS_PER_NODE:,} pods"
+        with chromium() as browser:
+            figures = _first_page(master, browser, rounds, pods)
+            figures += _lists(master, browser, rounds, pods)
+            alone = [_processor_percent(master, seconds, changes) for changes in (False, True)]
+            for number in range(browsers):
+                _visit(master, browser, ("problems", "workloads")[number % 2])
+            for changes, without in zip((False, True), alone, strict=True):
+                name = f"{browsers} browsers, {pods}, {'a pod changes each second' if changes else 'idle'}: master"
+                added = _processor_percent(master, seconds, changes) - without
+                figures.append(Figure(name, "% of a core", [added], 10, beside=[Series("without browsers", [without])]))
+    return figures
+
+
+def _first_page(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list[Figure]:
+    visits, delays = [], []
+    for _ in range(rounds):
+        page = _visit(master, browser, "problems").page
+        page.wait_for_timeout(1_000)
+        visits.append([page.evaluate(each) for each in ("drawn", f"{_BYTES} / 1000", "shift")])
+        tile = "document.querySelector('.tiles > :nth-child(3)').textContent"
+        page.evaluate(f"(() => {{ const before = {tile}; window.changed = when(() => {tile} !== before); }})()")
+        delays.append(_delay_ms(master, page))
+        page.context.close()
+    drawn, size, shift = zip(*visits, strict=True)
+    return [
+        Figure("first page, compressed", "KB", size, 120, judged="max"),
+        Figure(f"first page drawn, {pods}", "ms", drawn, 1_000),
+        Figure("first page, layout shift", "score", shift, 0, judged="max"),
+        Figure("a change shown on the first page", "ms", delays, 1_000),
+    ]
+
+
+def _lists(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list[Figure]:
+    figures = []
+    for name in ("workloads", "pod", "nodes"):
+        page = _visit(master, browser, name).page
+        page.wait_for_timeout(1_000)
+        figures += [
+            Figure(f"page {name} drawn, {pods}", "ms", [page.evaluate("drawn")]),
+            Figure(f"page {name}, elements", "elements", [page.locator("*").count()], 1_500),
+            Figure(f"page {name}, layout shift", "score", [page.evaluate("shift")], 0),
+        ]
+        if name == "workloads":
+            size, delays = "document.querySelector('main table').ariaRowCount", []
+            for _ in range(rounds):
+                page.evaluate(f"(() => {{ const before = {size}; window.changed = when(() => {size} !== before); }})()")
+                delays.append(_delay_ms(master, page))
+            figures.append(Figure("a change shown in the list of workloads", "ms", delays, 1_000))
+        page.context.close()
+    return figures
+
+
+def _delay_ms(master: LoneMaster, page) -> float:
+    began = time.time()
+    master.api().request("POST", DEPLOYMENTS, deployment(f"new-{next(_numbers)}", 1), timeout_seconds=60)
+    return page.evaluate("changed") - 1000 * began
+
+
+def _visit(master: LoneMaster, browser: Browser, page: str) -> Tab:
+    profile = new_profile(browser)
+    profile.add_init_script(_RECORD)
+    tab = Tab(profile, login_link(master.api(), master.server, page))
+    tab.wait_drawn()
+    return tab
+
+
+def _processor_percent(master: LoneMaster, seconds: float, changes: bool) -> float:
+    with _client(master) as api:
+        name = api.get(f"{PODS}?limit=1")["items"][0]["metadata"]["name"]
+
+        def wait(seconds: float) -> None:
+            for _ in range(int(seconds)):
+                if changes:
+                    patch = {"metadata": {"annotations": {"number": str(next(_numbers))}}}
+                    api.request("PATCH", f"{PODS}/{name}", patch, content_type=MERGE)
+                time.sleep(1)
+
+        return machine.cpu_percent({"master": master.pid}, seconds, wait)["master"]
+
+
+def _fill(master: LoneMaster, nodes: int) -> None:
+    """Make a Deployment for each node, and report its pods as running: hollow nodes report nothing."""
+    with _client(master) as api:
+        for number in range(nodes):
+            api.request("POST", DEPLOYMENTS, deployment(f"app-{number}", _PODS_PER_NODE))
+        bound = until(
+            "all pods are bound",
+            lambda: [each["metadata"]["name"] for each in api.get(PODS)["items"] if each["spec"].get("nodeName")],
+            holds=lambda names: len(names) == nodes * _PODS_PER_NODE,
+            seconds=300,
+            step=1,
+        )
+
+    def report(names: list[str]) -> None:
+        with _client(master) as api:
+            for name in names:
+                api.request("PATCH", f"{PODS}/{name}/status", {"status": _RUNNING}, content_type=MERGE)
+
+    with ThreadPoolExecutor(_WRITERS) as writers:
+        list(writers.map(report, (bound[first::_WRITERS] for first in range(_WRITERS))))
+
+
+def _client(master: LoneMaster) -> closing[ApiClient]:
+    return closing(ApiClient(access.load([master.folder / "admin"])))
+
+
+@contextmanager
+def _hollow_nodes(master: LoneMaster, nodes: int) -> Iterator[None]:
+    program = [sys.executable, "-m", "tests.bench.hollow", f"{master.folder}/data/pki", str(nodes), master.rpc_address]
+    with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=machine.ROOT) as process:
+        assert process.stdout.readline() == b"ready\n", "the hollow nodes have not registered"
+        yield
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.dashboard", description=__doc__)
+    parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-ui.json")
+    parser.add_argument("--quick", action="store_true", help="300 pods and 2 browsers: to see that all of it works")
+    options = parser.parse_args()
+    run = Run("tests.bench.dashboard", ["dashboard"])
+    run.part("dashboard", lambda: measure(3, 2, 1, 2) if options.quick else measure(50, 20, 5, 20))
+    return run.finish(options.output)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,79 @@
+"""Write docs/images/ for `make screenshots`: a small shop with a few faults on a real cluster, as root."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from tests.cluster.cluster import API_PORT, Cluster
+from tests.cluster.dashboard.browser import TMP, Tab, chromium, new_profile
+from tests.cluster.dashboard.people import SHOP, login_link
+from tests.cluster.lab import Lab, registry
+from tests.cluster.lab.inside import entered
+from tests.cluster.manifests import container, deployment, service, web_container
+from tests.cluster.space import Space
+
+IMAGES = Path(__file__).parents[3] / "docs/images"
+# The file's name: the page, and its colours.
+PAGES = {
+    "problems": ("problems", "light"),
+    "workloads": ("workloads?namespace=shop", "light"),
+    "workload": ("workloads/shop/deployment/web", "dark"),
+    "logs": ("logs/shop/deployment/orders", "dark"),
+    "nodes": ("nodes", "light"),
+    "masters": ("masters", "light"),
+}
+_ORDERS = 'trap "exit 0" TERM; while sleep 1; do echo "INFO order $RANDOM paid, $((RANDOM % 9 + 1)) items"; done'
+_MAILER = "echo 'ERROR cannot reach smtp.shop.example:587'; exit 1"
+# Pages use the system's font, and that of a bare Debian is like nobody's desktop.
+_FONTS = f"""<fontconfig><dir>{TMP}/fonts</dir><dir>/usr/share/fonts</dir><cachedir>{TMP}/fonts/cache</cachedir>
+<match><test name="family" compare="contains"><string>mono</string></test>
+  <edit name="family" mode="assign" binding="strong"><string>DejaVu Sans Mono</string></edit></match>
+<match><edit name="family" mode="append" binding="strong"><string>Inter</string></edit></match></fontconfig>"""
+
+
+def main() -> None:
+    masters, workers = ("m1", "m2", "m3"), ("w1", "w2")
+    (fonts := TMP / "fonts.conf").write_text(_FONTS)
+    os.environ["FONTCONFIG_FILE"] = str(fonts)
+    with Lab(hosts=(*masters, *workers), registry=True) as lab, Cluster(lab, masters, workers) as cluster:
+        registry.start(lab)
+        cluster.start_masters()
+        cluster.start_workers()
+        _open_the_shop(cluster)
+        with chromium(entered(lab.segment)) as browser:
+            link = login_link(cluster.api, f"https://{lab['m1'].ip}:{API_PORT}")
+            tab = Tab(new_profile(browser, device_scale_factor=1.5), link)
+            for name in ("mailer", "search"):
+                expect(tab.page.locator(".problem", has_text=name).first).to_be_visible(timeout=120_000)
+            for name, (page, colours) in PAGES.items():
+                tab.page.emulate_media(color_scheme=colours)
+                tab.go(page)
+                tab.page.wait_for_timeout(1_500)  # for what a page draws late; nothing depends on it
+                tab.page.screenshot(path=IMAGES / f"{name}.png", caret="initial")
+            with tab.narrow():
+                tab.go("problems")
+                tab.page.screenshot(path=IMAGES / "phone.png", caret="initial")
+            assert not tab.errors, tab.errors
+
+
+def _open_the_shop(cluster: Cluster) -> None:
+    cluster.cli("create", "namespace", SHOP)
+    shop = Space(cluster.api, SHOP)
+    for each in (
+        deployment("web", replicas=3),
+        service("web"),
+        deployment("orders", replicas=2, containers=[container(_ORDERS)]),
+        deployment("mailer", replicas=1, containers=[container(_MAILER)]),
+        deployment("search", replicas=2, containers=[web_container(resources={"requests": {"memory": "96Gi"}})]),
+    ):
+        shop.create_through(each)
+    shop.live_pods("web", 3, seconds=120)
+    cluster.cli("set", "env", "deployment/web", "SALE=autumn", "-n", SHOP)
+    cluster.cli("rollout", "status", "deployment/web", "-n", SHOP, timeout_seconds=180)
+
+
+if __name__ == "__main__":
+    main()
