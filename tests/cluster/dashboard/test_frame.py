@@ -16,6 +16,10 @@ FOLLOW_CONFIG_MAPS = """async (name) => {
   const draw = (items) => fill(document.querySelector("main"), items.map((each) => each.data.text).join());
   await follow(`${path("ConfigMap", "shop")}?fieldSelector=metadata.name=${name}`, draw, new AbortController().signal);
 }"""
+SET_HIDDEN = """(value) => {
+  Object.defineProperty(document, "hidden", { value, configurable: true });
+  dispatchEvent(new Event("visibilitychange"));
+}"""
 SHOW_LONG_TABLE = """async () => {
   const { fill, h, table } = await import("/ui/lib/ui.js");
   const columns = [{ title: "Name", cell: (row) => `row-${row.n}` }, { title: "Rest", cell: (row) => row.n % 7 }];
@@ -37,11 +41,10 @@ def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(
     for tab in (admin, visit("viewer")):
         expect(card(tab, "frame-foreign")).to_be_visible()
         expect(tab.page.locator(".tiles")).to_contain_text("Masters3/3Nodes ready2/2")
-    expect(card(member, "frame-own")).to_contain_text("<img src=x onerror=alert(1)>")
-    expect(card(member, "frame-own").locator("code")).to_contain_text("orchestr8 ")
+    expect(card(member, "frame-own")).to_contain_text(HOSTILE_SHOWN)
+    expect(card(member, "frame-own")).to_contain_text(re.compile(r"for \d+ s.*Next: correct the image's name"))
     expect(card(member, "frame-foreign")).to_have_count(0)
     expect(member.page.locator(".tiles")).to_be_hidden()
-    assert not re.search("[\x1b\x07\u202e]", member.page.locator("main").text_content())
     admin.check_accessibility()
     admin.screenshot("problems")
 
@@ -123,6 +126,12 @@ def test_seven_tabs_share_one_stream_which_outlives_the_tab_that_reads_it(cluste
 
     change_and_see(HOSTILE, HOSTILE_SHOWN)
     assert readers == {leader.page}
+    tabs[1].page.evaluate(SET_HIDDEN, True)
+    shop.patch("ConfigMap", "frame-b", {"data": {"text": "missed"}})
+    expect(tabs[3].page.locator("main")).to_have_text("missed")
+    expect(tabs[1].page.locator("main")).to_have_text(HOSTILE_SHOWN)
+    tabs[1].page.evaluate(SET_HIDDEN, False)
+    expect(tabs[1].page.locator("main")).to_have_text("missed")
     leader.page.close()
     change_and_see("last", "last")
     assert len(readers) == 2

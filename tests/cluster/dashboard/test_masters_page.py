@@ -5,11 +5,13 @@ import re
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
+from tests.cluster.manifests import config_map
 
 
-def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, visit):
+def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, shop, visit):
     tab = visit("admin", "masters")
     page = tab.page
+    shop.create(config_map("masters"))  # so that there is an fsync to tell of
     expect(page.get_by_role("table", name="Masters").get_by_text("connected")).to_have_count(3)
     expect(page.locator("main")).to_contain_text(re.compile(r"fsync, 99 %[\d.]+ ms.*One version"))
     expect(page.get_by_role("table", name="Certificates").get_by_role("row", name="w2 node in")).to_be_visible()
@@ -43,6 +45,9 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     cluster.kill("m1", "master")
     expect(header).to_contain_text(re.compile(r"reconnecting, as of \d+ s ago"))
     expect(button).to_be_disabled()
+    page.get_by_role("link", name="Audit").click()
+    expect(page.locator("main")).to_contain_text("The master does not answer.")
+    page.go_back()
     page.get_by_role("button", name="Continue on m2").click()
     expect(page).to_have_url(f"{visit.server('m2')}/ui/#/masters")
     expect(page.get_by_role("row", name="m1 not reached")).to_be_visible()

@@ -77,6 +77,7 @@ function drawConnection({ name, tone, text, master, revision }) {
   if (master) part("connection").title = `Master ${master}, revision ${revision}`;
   if (!isPaused() && !document.hidden) updateAges();
   if (name !== stateBefore && (stateBefore !== "connecting" || name !== "live")) say(`Connection: ${text}`, "spoken");
+  if (name !== stateBefore && name === "stale") refresh(); // the tab that reads the stream may wait for a login, unseen
   if (name !== stateBefore || session.masters !== mastersBefore) drawElsewhere(name, master);
   [stateBefore, mastersBefore] = [name, session.masters];
 }

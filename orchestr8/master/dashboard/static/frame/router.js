@@ -1,7 +1,8 @@
 // Shows the page that the address names. A page is a function of the `page` that is made here, and returns its content.
 
 import { here, path, setQuery } from "../lib/addresses.js";
-import { isPaused } from "../lib/connection.js";
+import { ApiError } from "../lib/api.js";
+import { connectionState, isPaused, watchConnection } from "../lib/connection.js";
 import { clean, fill, h } from "../lib/dom.js";
 import { follow, followProblems } from "../lib/live.js";
 import { command, empty, failure } from "../lib/widgets.js";
@@ -11,6 +12,14 @@ import { session } from "./session.js";
 const SLOW_MS = 400; // until then the page before stays, so that nothing flickers
 const main = document.querySelector("main");
 let shown = new AbortController();
+let unanswered = null; // the signal of a page that could not be drawn because the master was gone
+let wasLost = false;
+
+// A browser does not ask again for a module that it once failed to get, until it loads the document anew.
+watchConnection(({ name }) => {
+  if (wasLost && name === "live" && unanswered?.aborted === false) location.reload();
+  wasLost = name === "reconnecting" || (wasLost && name !== "live");
+});
 
 // Leaving a page cancels what it still waits for.
 addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortError" && event.preventDefault());
@@ -28,11 +37,12 @@ export async function showPage(namespace, { takeFocus }) {
   const slow = setTimeout(() => signal.aborted || fill(main, empty("Loading…")), SLOW_MS);
   try {
     if (!known) throw new Error("The dashboard has no page at this address.");
-    const { default: draw } = await import(`../pages/${name}.js`);
+    const { default: draw } = await import(`../pages/${name}.js`).catch(whyNotLoaded);
     signal.throwIfAborted();
     fill(body, await draw(newPage({ parts, query, namespace, signal }, head, fail)));
   } catch (error) {
     if (known && !signal.aborted && error.status === undefined && error.constructor !== Error) console.error(error);
+    if (error.status === 0 && !signal.aborted) unanswered = signal;
     fail(error);
   }
   clearTimeout(slow);
@@ -40,8 +50,12 @@ export async function showPage(namespace, { takeFocus }) {
   fill(main, head.element, body);
   if (takeFocus) {
     scrollTo(0, 0);
-    if (!main.contains(document.activeElement)) head.heading.focus({ preventScroll: true });
+    if (!body.contains(document.activeElement)) head.heading.focus({ preventScroll: true });
   }
+}
+
+function whyNotLoaded(error) {
+  throw connectionState().name === "reconnecting" ? new ApiError(0, "The master does not answer.") : error;
 }
 
 function newPage(given, head, fail) {
@@ -82,11 +96,10 @@ function newPage(given, head, fail) {
       const warning = h("div", { class: "page-warning" });
       const again = async () => {
         if (signal.aborted) return;
+        if (document.hidden || isPaused()) return void setTimeout(again, SLOW_MS);
         try {
-          if (!document.hidden && !isPaused()) {
-            await read();
-            warning.remove();
-          }
+          await read();
+          warning.remove();
         } catch (error) {
           head.element.append(fill(warning, failure(new Error(`This page is out of date. ${error.message}`))));
         }

@@ -26,7 +26,10 @@ addEventListener("pointerdown", () => (isPressed = true), true);
 for (const name of ["pointerup", "pointercancel", "contextmenu", "blur"]) {
   addEventListener(name, () => (isPressed = false));
 }
-addEventListener("visibilitychange", () => paintSoon());
+addEventListener("visibilitychange", () => {
+  sendWants();
+  paintSoon();
+});
 watchConnection(() => paintSoon());
 
 /** Calls `draw(items)` now and after changes, until `signal` aborts. `failed(error)`: when the right to it is lost. */
@@ -60,11 +63,12 @@ export function wantSoon() {
   wantTimer ??= setTimeout(sendWants, GATHER_MS);
 }
 
+/** Asks for this tab's lists. A hidden tab costs the master nothing, and catches up when it is seen again. */
 function sendWants() {
   wantTimer = null;
   const revisions = {};
   for (const { path, revision, isReading } of lists) {
-    if (!isReading) revisions[path] = Math.min(revision, revisions[path] ?? Infinity);
+    if (!isReading && !document.hidden) revisions[path] = Math.min(revision, revisions[path] ?? Infinity);
   }
   want(revisions);
 }

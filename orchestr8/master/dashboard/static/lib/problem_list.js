@@ -8,6 +8,8 @@ import { age } from "./time.js";
 import { command, status } from "./widgets.js";
 
 const BACKUPS = "/orchestr8/v1/backups";
+// Other remedies are sentences, which nobody should paste into a shell.
+const COMMAND = /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
 
 /** Returns the list. `buttonsOf(problem)` may give further buttons. */
 export function problemList(problems, buttonsOf = () => null) {
@@ -44,7 +46,7 @@ function card(problem, buttons) {
     ),
     h("p", cause),
     hosts?.length > 0 && h("p", { class: "muted" }, `On ${hosts.join(" and ")}:`),
-    h("div", { class: "row remedy" }, command(remedy), buttons, nextStep(problem)),
+    h("div", { class: "row remedy" }, COMMAND.test(remedy) ? command(remedy) : h("p", h("strong", "Next: "), remedy), buttons, nextStep(problem)),
   );
 }
 
@@ -60,7 +62,8 @@ function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   if (reason.startsWith("Backup")) return backUpButton();
   if (verb === "logs" && namespace) return link("Logs", href("logs", namespace, kind, name));
   if (verb === "why" && namespace) return link("Why", href("pod", namespace, object));
-  if (kind === "master" || kind === "cluster") return link("Masters", href("masters"));
+  if (kind === "master" || kind === "cluster") return !location.hash.startsWith(href("masters")) && link("Masters", href("masters"));
   if (kind === "node") return link("Node", href("nodes", name));
+  if (kind !== "pod" && kindOf(kind) && remedy.includes("apply it again")) return link("Edit", href("edit", namespace, kind, name));
   return name && kindOf(kind) && link("What changed", href("timeline", namespace, kind, name));
 }

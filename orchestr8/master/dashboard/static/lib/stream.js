@@ -60,7 +60,10 @@ class Leader {
 
   take(tab, revisions) {
     if (!this.tabs.has(tab)) {
-      navigator.locks.request(tab, () => this.take(tab, {}) ?? this.tabs.delete(tab));
+      navigator.locks.request(tab, () => {
+        this.take(tab, {}); // the lock is free: that tab has ended
+        this.tabs.delete(tab);
+      });
       post(this.latest);
     }
     this.tabs.set(tab, Object.keys(revisions));

@@ -54,7 +54,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
       shown.sort((one, other) => direction * compare(value(one), value(other)));
     }
     fill(count, words.length ? `${shown.length} of ${rows.length}` : `${rows.length} in all`);
-    fill(nothing, rows.length ? "Nothing matches the filter." : empty);
+    fill(nothing, !shown.length && (rows.length ? "Nothing matches the filter." : empty));
     [toolbar.hidden, scroller.hidden, nothing.hidden] = [!rows.length && !words.length, !shown.length, !!shown.length];
     grid.ariaRowCount = shown.length + 1;
     scroller.classList.toggle("long", isLong());

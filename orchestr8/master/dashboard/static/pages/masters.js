@@ -99,7 +99,7 @@ function storeFacts({ store, answeredBy, term, revision }) {
   const odd = check ? [...check.odd, ...check.undecided] : [];
   return facts([
     ["Seen by", `${answeredBy}, term ${term}, revision ${revision}`],
-    ["fsync, 99 %", store.fsyncP99Seconds == null ? unknown() : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
+    ["fsync, 99 %", store.fsyncP99Seconds == null ? "nothing written for a minute" : `${(store.fsyncP99Seconds * 1000).toFixed(1)} ms`],
     ["Objects", share(store.objects, store.objectsMax, (count) => count.toLocaleString("en"))],
     ["Size", share(store.bytes, store.bytesMax, bytes)],
     ["Disk", share(store.diskTotalBytes - store.diskFreeBytes, store.diskTotalBytes, bytes)],
