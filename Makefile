@@ -5,6 +5,7 @@
 #   make bench-node  what one node does and costs; make bench-api  requests and watches of the HTTPS API;
 #   make bench-store the replicated store beside etcd (QUICK=1: one short round; ONLY=PART,...: some parts)
 #   make bench-release  the start of a command from the one file, beside that from a virtual environment
+#   make bench-ui    the dashboard with 5,000 pods and 20 browsers;  make screenshots  docs/images/
 #   make dist        the one file, .deb, wheel, checksums, signature and list of contents, into dist/
 #                    (ARCH=aarch64; SIGNING_KEY=FILE: see docs/reference/release.md)
 #   make conformance docs/reference/conformance.md, by the tests that it names (ONLY=PATH: by some of them)
@@ -18,10 +19,10 @@ BIN := $(VENV)/bin
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
-                 zstd zsh fish bash-completion mandoc man-db
+                 zstd zsh fish bash-completion mandoc man-db chromium fonts-dejavu-core
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -56,6 +57,14 @@ bench-node: venv packages bench-packages
 bench-release: venv packages
 	@.ci/packages zstd
 	$(BIN)/python -m tests.bench.release $(if $(QUICK),--quick)
+
+bench-ui: venv
+	@.ci/packages chromium fonts-dejavu-core
+	$(BIN)/python -m tests.bench.dashboard $(if $(QUICK),--quick)
+
+screenshots: venv packages .tmp/fonts
+	@.ci/packages chromium fonts-dejavu-core
+	$(BIN)/python -m tests.cluster.dashboard.screenshots
 
 bench-store: venv store-bench-packages
 	$(BIN)/python -m tests.bench.store $(BENCH_OPTIONS)
@@ -95,13 +104,14 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/axe.min.js .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
 # Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
 .tmp/kubernetes-client: UNPACKED := kubernetes-client
 .tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
 .tmp/sudo: UNPACKED := sudo
+.tmp/fonts: UNPACKED := fonts-inter
 # Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
 .tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
 .tmp/kubernetes-client .tmp/promtool .tmp/rsyslog .tmp/sudo:

@@ -85,16 +85,18 @@ def cookie_name(request: Request) -> str:
     return f"__Host-orchestr8-{port if port.isascii() and port.isdecimal() else 443}"
 
 
-def _check_origin(request: Request) -> None:
-    """Refuse what a page of another site sends with the browser's own certificate or cookie.
+def is_from_browser(request: Request) -> bool:
+    """Return whether a browser sent the request with credentials that it adds by itself, whichever page asks.
 
-    A bearer token is nothing that a browser adds by itself, and a proxy such as ``kubectl proxy`` judges for itself.
+    It adds no bearer token, and a proxy such as ``kubectl proxy`` judges for itself.
     """
     headers = request.headers
-    if "x-forwarded-for" in headers or headers.get("authorization", "")[:7].lower() == "bearer ":
-        return
-    is_browser = headers.get("user-agent", "").startswith("Mozilla/")  # WebSocket libraries send any origin
-    if is_browser and headers["origin"].partition("://")[2] != headers.get("host"):
+    is_direct = "x-forwarded-for" not in headers and headers.get("authorization", "")[:7].lower() != "bearer "
+    return is_direct and headers.get("user-agent", "").startswith("Mozilla/")
+
+
+def _check_origin(request: Request) -> None:
+    if is_from_browser(request) and request.headers["origin"].partition("://")[2] != request.headers.get("host"):
         raise Unauthenticated("a page of another site may not use this browser's login")
 
 
