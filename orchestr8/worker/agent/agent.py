@@ -28,7 +28,6 @@ import trio
 from orchestr8.api.pods.pod import Pod
 from orchestr8.clock import Clock
 from orchestr8.doctor.exchange import Instruments
-from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
@@ -68,7 +67,7 @@ from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.node.usage_history import UsageHistory
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.pods import runtime_events
-from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
+from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate, adopt_links
 from orchestr8.worker.agent.pods.devices import DeviceManager, device_patterns
 from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
@@ -80,7 +79,7 @@ from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_folders import FolderCleanup, VolumeTransferService
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
 from orchestr8.worker.dns.base import NodeDns
-from orchestr8.worker.network.base import NetworkFailed, PodNetwork
+from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
 from orchestr8.worker.timings import Timings, timed
 
@@ -145,7 +144,7 @@ async def run_on(
         PolicyGate(),
         DeviceManager(device_patterns(settings.devices)),
     )
-    await _adopt_links(pod_network, addresses, assignments())
+    await adopt_links(pod_network, addresses, assignments())
     network = NodeNetwork(settings, pod_network, addresses, assignments, on_change=status_due.set, on_move=moved)
     fitness = HostFitness(
         pod_network, network.ready, assignments, network.node_ips, link.addresses, on_change=status_due.set
@@ -302,20 +301,6 @@ async def run_on(
         task_status.started(
             Shutdown(host, outbox, assignments, tasks, pods.stop_starting_pods, status.announce_stop, session.leave)
         )
-
-
-async def _adopt_links(network: PodNetwork, addresses: Addresses, assignments: Assignments) -> None:
-    """Take over the addresses of running pods before the runtime lists them, so that rules for their ports on the host
-    stay."""
-    pods = assignments.pods()
-    try:
-        attached = await network.attached()
-    except NetworkFailed as error:
-        get_logger().warning("the links of pods cannot be listed", why=error.message)
-        return
-    for uid, ips in attached.items():
-        if ips and uid in pods:
-            addresses.adopt(uid, ips)
 
 
 async def run_agent(

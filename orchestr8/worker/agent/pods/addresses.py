@@ -12,8 +12,10 @@ import trio
 
 from orchestr8.api.network.allowed_traffic import PodPolicies, PodPolicy
 from orchestr8.errors import Unavailable
+from orchestr8.logs import get_logger
+from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.network import families, ipam
-from orchestr8.worker.network.base import NetworkFailed
+from orchestr8.worker.network.base import NetworkFailed, PodNetwork
 
 WAIT_SECONDS = 5.0  # then the pod gets an event, and tries again
 
@@ -116,3 +118,17 @@ class PolicyGate:
     def _notify(self) -> None:
         self._changed.set()
         self._changed = trio.Event()
+
+
+async def adopt_links(network: PodNetwork, addresses: Addresses, assignments: Assignments) -> None:
+    """Take over the addresses of running pods before the runtime lists them, so that rules for their ports on the host
+    stay."""
+    pods = assignments.pods()
+    try:
+        attached = await network.attached()
+    except NetworkFailed as error:
+        get_logger().warning("the links of pods cannot be listed", why=error.message)
+        return
+    for uid, ips in attached.items():
+        if ips and uid in pods:
+            addresses.adopt(uid, ips)
