@@ -114,10 +114,14 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-s
 .tmp/fonts: UNPACKED := fonts-inter
 # Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
 .tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
-.tmp/kubernetes-client .tmp/promtool .tmp/rsyslog .tmp/sudo:
+.tmp/kubernetes-client .tmp/fonts .tmp/promtool .tmp/rsyslog .tmp/sudo:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@
+
+.tmp/axe.min.js: | venv
+	@echo "fetching axe-core from npm"
+	@$(BIN)/python -m tests.cluster.dashboard.browser
 
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
