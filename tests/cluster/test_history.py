@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 import yaml
 
 from orchestr8.api.kinds import by_name
@@ -9,6 +10,13 @@ from orchestr8.api.portable import built_in_kind
 from orchestr8.client.resources import Resource
 from tests.cluster import manifests
 from tests.cluster.api import until
+from tests.cluster.space import space as new_space
+
+
+@pytest.fixture
+def space(cluster):
+    with new_space(cluster.api, "history") as made:
+        yield made
 
 
 def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead(cluster, space):

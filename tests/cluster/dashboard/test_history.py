@@ -105,7 +105,6 @@ def test_an_administrator_searches_the_audit_log_and_brings_a_namespace_back(clu
     expect(rows).to_have_count(51)
     for host in cluster.masters:
         expect(rows.filter(has_text=f"at {host.name}")).to_have_count(17)
-    tab.screenshot("audit")
 
     rows.first.get_by_role("link").click()
     until(

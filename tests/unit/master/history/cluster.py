@@ -99,4 +99,5 @@ async def establish_definitions(api):
                     await trio.sleep(0.05)  # as the controller, it is not done when the request is answered
                     made = msgspec.json.decode(change.after.json)
                     established = {"type": "Established", "status": "True"}
-                    api.write({**made, "status": {"acceptedNames": made["spec"]["names"], "conditions": [established]}})
+                    status = {**made["status"], "acceptedNames": made["spec"]["names"], "conditions": [established]}
+                    api.write({**made, "status": status})

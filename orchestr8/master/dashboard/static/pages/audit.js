@@ -10,7 +10,7 @@ const COLUMNS = [
   { title: "Time", cell: ({ time }) => h("time", { datetime: time }, timeText(time)), sort: ({ time }) => Date.parse(time) },
   { title: "User", cell: ({ user, by }) => (by ? `${by} as ${user}` : user) },
   { title: "Verb", cell: ({ verb, dryRun }) => [verb, dryRun && [" ", h("span", { class: "badge" }, "dry run")]] },
-  { title: "Object", cell: objectOf, class: "wide" },
+  { title: "Object", cell: objectOf },
   { title: "Result", cell: ({ code }) => status(code < 400 ? "ok" : code < 500 ? "warn" : "bad", resultOf(code)) },
   { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address} at ${master}`) },
 ];
