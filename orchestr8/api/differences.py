@@ -53,7 +53,7 @@ def _changes(path: str, before: Any, after: Any) -> Iterator[str]:
     if before == after:
         return
     old, new = _members(before), _members(after)
-    if old is not None and new is not None:
+    if old is not None and new is not None and (old or new):
         for step in {**old, **new}:
             yield from _changes(f"{path}{step}".removeprefix("."), old.get(step), new.get(step))
     elif after is None:
@@ -68,7 +68,7 @@ def _members(value: Any) -> dict[str, Any] | None:
     """Return the parts of a mapping, or of a list whose items have names, by their step in a path; else None."""
     if value is None:
         return {}
-    if isinstance(value, dict) and value:
+    if isinstance(value, dict):
         return {f".{name}": item for name, item in value.items()}
     if isinstance(value, list) and value and all(isinstance(item, dict) and "name" in item for item in value):
         named = {f"[{item['name']}]": item for item in value}

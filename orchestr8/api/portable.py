@@ -23,9 +23,11 @@ RECORD_KINDS = frozenset(
 )
 # By kind: NAMESPACE/NAME or NAME of the objects that every cluster makes and keeps for itself.
 _OWN_OBJECTS = {
+    "ClusterRole": {f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")},
     "ConfigMap": {"kube-system/extension-apiserver-authentication"},
-    "Endpoints": {"default/kubernetes"},
+    "Endpoints": {"default/kubernetes", "kube-system/kube-dns"},
     "EndpointSlice": {"default/kubernetes"},
+    "GatewayClass": {"orchestr8"},
     "IngressClass": {"orchestr8"},
     "PriorityClass": {"system-cluster-critical", "system-node-critical"},
     "PriorityLevelConfiguration": {
@@ -37,7 +39,7 @@ _OWN_OBJECTS = {
         "kube-system/orchestr8-certificates",
         "kube-system/orchestr8-recovery-key",
     },
-    "Service": {"default/kubernetes"},
+    "Service": {"default/kubernetes", "kube-system/kube-dns"},
     "ServiceCIDR": {"kubernetes"},
     "StorageClass": {"local"},
 }
@@ -53,6 +55,7 @@ _MARKS = {
     "kube-aggregator.kubernetes.io/automanaged": (),
     "kubernetes.io/bootstrapping": ("rbac-defaults",),
     "orchestr8.io/ingress": (),
+    "orchestr8.io/installed-bundle": (),
     "pv.kubernetes.io/provisioned-by": (),
 }
 

@@ -21,6 +21,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden
+from orchestr8.master.sources.record import PREFIX as _SOURCE
 from orchestr8.pki.files import write_private_pieces
 
 # By these lines `import` tells a whole file from one that was cut short.
@@ -50,11 +51,13 @@ def export(cluster: Cluster, file: str, no_secrets: bool, for_kubernetes: bool) 
     """
     if file != "-" and Path(file).exists() and not Path(file).is_file():
         raise Failure(f"{file} is no regular file", "name a file, or - for standard output", 2)
-    manifests = [
-        manifest
-        for document in _documents(cluster, no_secrets)
-        if (manifest := _manifest(document, for_kubernetes)) is not None
-    ]
+    manifests = []
+    for document in _documents(cluster, no_secrets):
+        if (manifest := _manifest(document, for_kubernetes)) is not None:
+            manifests.append(manifest)
+        elif (name := document["metadata"]["name"]).startswith(_SOURCE):
+            source = name.removeprefix(_SOURCE).replace(".", "/")
+            output.print_warnings([f"left out: the git source {source}, which acts in one user's name; add it again"])
     manifests.sort(key=_order)
     kinds = [portable.built_in_kind(each) for each in manifests]
     secrets, claims = kinds.count("Secret"), kinds.count("PersistentVolumeClaim")

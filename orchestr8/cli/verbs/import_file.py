@@ -15,8 +15,11 @@ import click
 from orchestr8 import limits, text_files
 from orchestr8.api import codec, portable
 from orchestr8.api.cluster.settings import GROUP
+from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.api.custom.definition_rules import default_definition
 from orchestr8.api.custom.kind import CustomKind, kinds_of
 from orchestr8.api.custom.rules import validate_custom
+from orchestr8.api.fields import change
 from orchestr8.api.manifest_text import Manifest, ManifestError, parse
 from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, with_cluster
@@ -25,6 +28,7 @@ from orchestr8.cli.verbs.apply import apply_manifest, wait_until_served
 from orchestr8.cli.verbs.export import FIRST_LINE, LAST_LINE
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.versions.local_conversion import decode_object
+from orchestr8.master.controllers.gateway import installation
 
 _FILE_BYTES = 4 * limits.STORE_BYTES  # YAML is longer than the JSON that a full store holds
 _SHOWN_MISTAKES = 20
@@ -157,9 +161,14 @@ class _Check:
         elif result.verb == "created" and kind in _NEEDED_KINDS:
             self._new_names.add(manifest.name)
         elif kind == "CustomResourceDefinition":
-            status = {"acceptedNames": result.value["spec"]["names"]}
-            definition = codec.from_builtins(kind, {**result.value, "status": status})
-            self._kinds |= {(each.api_version, each.kind): each for each in kinds_of(definition)}
+            self._define(codec.from_builtins(kind, result.value))
+        elif kind == "ClusterSettings" and result.value["spec"].get("gateway", {}).get("enabled"):
+            for definition in installation.definitions():  # the cluster installs them when it gets this setting
+                self._define(default_definition(definition))
+
+    def _define(self, definition: CustomResourceDefinition) -> None:
+        accepted = change(definition, status=change(definition.status, accepted_names=definition.spec.names))
+        self._kinds |= {(each.api_version, each.kind): each for each in kinds_of(accepted)}
 
     def _check_custom(self, kind: CustomKind, manifest: Manifest) -> None:
         namespace = (manifest.namespace or self._cluster.namespace) if kind.namespaced else ""

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from orchestr8.api import kinds
+from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.custom.object import kind_name
 from orchestr8.api.events import Event
@@ -151,13 +152,21 @@ def _identity(ended: ContainerStateTerminated | None) -> object:
 
 def _node_facts(old: Node, node: Node) -> Iterator[_Fact]:
     for condition in node.status.conditions:
-        was, holds = condition_status(old, condition.type) == "True", condition.status == "True"
-        if was == holds:
+        name, is_well = condition.type, _is_well(condition.type, condition.status)
+        if is_well == _is_well(name, condition_status(old, name)):
             continue
-        if condition.type == "Ready":
-            yield _Fact("Ready" if holds else "NotReady", condition.message or "", not holds)
+        if name == "Ready":
+            yield _Fact("Ready" if is_well else "NotReady", condition.message or "", not is_well)
         else:
-            yield _Fact(condition.type if holds else f"No{condition.type}", condition.message or "", holds)
+            why = f": {condition.message}" if condition.message else ""
+            yield _Fact((condition.reason or name)[:_NAME_CHARS], f"{name} is {condition.status}{why}", not is_well)
+
+
+def _is_well(condition: str, status: str) -> bool:
+    """Return whether a node's condition is as it should be. Most name a fault, such as DiskPressure."""
+    if condition in ("Ready", "TrafficEncrypted"):
+        return status == "True"
+    return status != ("False" if condition in (HOST_FITS_PODS, "PathMTUVerified", "RuntimeReady") else "True")
 
 
 def _health_facts(old: Workload, new: Workload) -> Iterator[_Fact]:

@@ -55,7 +55,7 @@ async def test_timelines_tell_the_story_of_a_workload_a_node_and_a_namespace(api
     api.write(pod(node="w1", container={"state": ended}))
     api.write(pod(node="w1", container={"state": {"waiting": {}}, "lastState": ended}))
     api.write(pod(node="w1", container={"state": {"running": {}}, "lastState": ended, "restartCount": 1}))
-    api.write(node(Ready="Unknown", DiskPressure="False"))
+    api.write(node(Ready="Unknown", DiskPressure="True", PIDPressure="False", HostFitsPods="True"))
     api.remove("Pod", "default", "web-5f-x")
 
     created, joined = ("change", "Created", "web", ""), ("normal", "Joined", "w1", "the node has joined the cluster")
@@ -68,7 +68,7 @@ async def test_timelines_tell_the_story_of_a_workload_a_node_and_a_namespace(api
         ("warning", "Exited", "web-5f-x", "web exited with code 137 (OOMKilled); not ready"),
         ("normal", "Restarted", "web-5f-x", "web was started again (restart 1)"),
     ]
-    deleted, lost = ("normal", "Deleted", "web-5f-x", ""), ("warning", "NotReady", "w1", "")
+    deleted, lost = ("normal", "Deleted", "web-5f-x", ""), ("warning", "NotReady", "w1", "DiskPressure is True")
     other = ("normal", "Placed", "other-5f-y", "placed on w2")
     assert await api.lines("timeline", WEB, SHOWN) == [created, *of_pod, deleted]
     assert await api.lines("timeline", "pod/default/web-5f-x", SHOWN) == [*of_pod, deleted]

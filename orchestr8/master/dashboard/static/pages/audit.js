@@ -12,18 +12,18 @@ const COLUMNS = [
   { title: "Verb", cell: ({ verb, dryRun }) => [verb, dryRun && [" ", h("span", { class: "badge" }, "dry run")]] },
   { title: "Object", cell: objectOf },
   { title: "Result", cell: ({ code }) => status(code < 400 ? "ok" : code < 500 ? "warn" : "bad", resultOf(code)) },
-  { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address} at ${master}`) },
+  { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address}\u00a0at\u00a0${master}`) },
 ];
 
 export default async function (page) {
-  const text = (name, placeholder) => h("input", { name, placeholder, size: 12, value: page.query.get(name) ?? "" });
+  const text = (name) => h("input", { name, size: 12, value: page.query.get(name) ?? "" });
   const verbs = [h("option", { value: "" }, "any"), VERBS.map((verb) => h("option", verb))];
   const form = h(
     "form",
     { class: "toolbar bottom", role: "search", onsubmit },
     field("User", text("user")),
     field("Verb", h("select", { name: "verb", value: page.query.get("verb") ?? "" }, verbs)),
-    field("Resource", text("resource", "secrets")),
+    field("Resource", text("resource")),
     field("Name", text("name")),
     field("Only failed", h("input", { type: "checkbox", name: "failed", value: "true", checked: page.query.has("failed") })),
     h("button", { class: "primary" }, "Search"),
@@ -79,7 +79,7 @@ function objectOf({ resource, namespace, name, path, code }) {
   const hasHistory = name && code < 400 && !["backups", "masters", "users", "volumes"].includes(kind);
   const scope = kind === "namespaces" ? "" : namespace;
   const full = [scope, name].filter(Boolean).join("/");
-  return [h("span", { class: "muted" }, resource), " ", hasHistory ? h("a", { href: href("history", scope, kind, name) }, full) : full];
+  return [h("span", { class: "muted", title: resource }, resource.replace(/\.[^/]*/, "")), " ", hasHistory ? h("a", { href: href("history", scope, kind, name) }, full) : full];
 }
 
 function commandOf({ user, verb, resource, name, failed }, namespace) {
