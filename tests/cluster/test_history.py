@@ -12,11 +12,18 @@ from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.space import space as new_space
 
+_CLAIM = "PersistentVolumeClaim"
+
+
+def is_bound(claim):
+    return claim["status"]["phase"] == "Bound"
+
 
 @pytest.fixture
 def space(cluster):
     with new_space(cluster.api, "history") as made:
         yield made
+    cluster.cli("delete", "persistentvolume/history", "--ignore-not-found")
 
 
 def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead(cluster, space):
@@ -48,6 +55,13 @@ def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead
             live = cluster.api.get(resource.path("kube-system", each["metadata"]["name"]))
             assert live["metadata"].get("managedFields"), each
 
+    size = {"storage": "1Gi"}
+    fitting = {"accessModes": ["ReadWriteOnce"], "storageClassName": "history"}
+    volume = {"metadata": {"name": "history"}, "spec": {**fitting, "capacity": size, "hostPath": {"path": "/kept"}}}
+    cluster.api.request("POST", "/api/v1/persistentvolumes", volume)
+    space.create({"kind": _CLAIM, "metadata": {"name": "data"}, "spec": {**fitting, "resources": {"requests": size}}})
+    space.when(_CLAIM, "data", "is bound", is_bound)
+
     at[victim].request("DELETE", f"/api/v1/namespaces/{space.name}")
     audit = ("audit", f"namespace/{space.name}", "--verb", "delete", "-o", "json")
     assert [each["master"] for each in json.loads(cluster.cli(*audit))["entries"]] == [victim]
@@ -62,6 +76,7 @@ def test_a_deleted_namespace_comes_back_while_the_master_that_deleted_it_is_dead
     assert "configmap/precious brought back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
     space.delete("Deployment", "web")
     assert space.get("ConfigMap", "precious")["data"] == {"recipe": "42"}
+    assert space.when(_CLAIM, "data", "is bound again", is_bound)["spec"]["volumeName"] == "history"
     problems = {each["name"]: each["problem"] for each in survivor.get("/orchestr8/v1/audit")["masters"]}
     assert problems == {**dict.fromkeys(at, ""), victim: "it does not answer"}
 

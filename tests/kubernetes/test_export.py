@@ -144,7 +144,8 @@ async def test_kubectl_applies_an_export_to_kubernetes(cluster, tmp_path, kubern
 
 async def test_routes_are_checked_against_the_definitions_that_their_setting_will_bring(cluster):
     _, cli = await cluster("target")
-    settings = "apiVersion: orchestr8.io/v1\nkind: ClusterSettings\nmetadata: {name: cluster}\nspec: {gateway: {enabled: true}}"
+    settings = "apiVersion: orchestr8.io/v1\nkind: ClusterSettings\nmetadata: {name: cluster}\n"
+    settings += "spec: {gateway: {enabled: true}}"
     route = "{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: r}, spec: {hostnames: [%s]}}"
     assert "2 objects checked" in await cli("import - --dry-run", stdin=f"{route % 'a.example'}\n---\n{settings}")
     assert "spec.hostnames[0]" in await cli("import -", stdin=f"{route % 'A_'}\n---\n{settings}", code=9)
