@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from collections.abc import Callable, Iterator
@@ -146,10 +147,16 @@ def test_the_rules_run_and_every_query_of_the_dashboard_has_data(
         found = _data(here, f"{prometheus}/query?{urlencode({'query': query})}")["result"]
         return all(series["value"][1] == "NaN" for series in found)
 
+    def without_data() -> list[str]:
+        # An idle cluster writes nothing, and has no time of fsync to show.
+        here.patch("Pod", "shop", {"metadata": {"annotations": {"look": str(next(looks))}}})
+        return list(filter(is_empty, queries))
+
+    looks = itertools.count()
     assert len(queries) > 20
     until(
         "every query has data",
-        lambda: list(filter(is_empty, queries)),
+        without_data,
         holds=lambda empty: not empty,
         seconds=90,
         step=0.5,
