@@ -64,12 +64,13 @@ def _challenges(challenges: Pairs) -> Iterator[str]:
 
 
 def _http(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
+    yield "tcp-request session set-var(sess.client) src,concat()"  # as text, once for all requests of a connection
     yield from _PATH_LINES
     yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
     if scheme == "https":
         yield from _misdirected(sites, files)
-    yield f"{REQUEST} set-header x-forwarded-for %[src]"
-    yield f"{REQUEST} set-header x-real-ip %[src]"
+    yield f"{REQUEST} set-header x-forwarded-for %[var(sess.client)]"
+    yield f"{REQUEST} set-header x-real-ip %[var(sess.client)]"
     yield f"{REQUEST} set-header x-forwarded-proto {scheme}"
     yield f"{REQUEST} set-header x-forwarded-host %[req.fhdr(host)]"
     yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"

@@ -1,0 +1,123 @@
+"""Measure requests through the proxy, in turns with HAProxy configured by hand and with Caddy, each for 100 hosts.
+
+wrk keeps 32 connections to one of the hosts. The backend is another HAProxy, which answers by itself. All is on
+127.0.0.0/8 and shares the machine's cores, so the ratios say more than the figures.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from orchestr8.master.controllers.ingress import caddy, routing
+from orchestr8.master.controllers.routes.backends import routes_of
+from tests.bench import machine
+from tests.bench.figures import Figure, Series
+from tests.cluster.api import until
+from tests.haproxy import running_proxy
+from tests.ports import free_port
+from tests.unit.master.controllers.ingress.objects import ingress, service, settings, view_of
+
+HOSTS = 100
+_CONNECTIONS = 32
+_BACKEND = "127.96.0.1"
+_BY_HAND, _CADDY = "HAProxy by hand", "Caddy"
+_DEFAULTS = "defaults\n  mode http\n  timeout connect 5s\n  timeout client 1m\n  timeout server 1m\n"
+_MILLISECONDS = {"us": 0.001, "ms": 1.0, "s": 1000.0}
+
+
+class _Running(NamedTuple):
+    address: tuple[str, int]
+    pid: int
+
+
+def measure(repetitions: int, seconds: int) -> list[Figure]:
+    with tempfile.TemporaryDirectory() as folder, _proxies(Path(folder)) as proxies:
+        runs: dict[str, list[dict[str, float]]] = {name: [] for name in proxies}
+        for number in range(repetitions):
+            for name in list(proxies)[:: -1 if number % 2 else 1]:
+                runs[name].append(_load(proxies[name], seconds))
+
+    def figure(name: str, unit: str, key: str) -> Figure:
+        ours, by_hand, of_caddy = ([run[key] for run in runs[each]] for each in ("ours", _BY_HAND, _CADDY))
+        return Figure(name, unit, ours, peer=Series(_BY_HAND, by_hand), beside=[Series(_CADDY, of_caddy)])
+
+    ratios = [ours["rate"] / theirs["rate"] for ours, theirs in zip(runs["ours"], runs[_BY_HAND], strict=True)]
+    return [
+        Figure("requests through the proxy to those through HAProxy by hand", "ratio", ratios, 0.95, at_least=True),
+        figure("requests through the proxy", "/s", "rate"),
+        figure("latency through the proxy, p99", "ms", "p99"),
+        figure("processor time of the proxy for a request", "µs", "cpu"),
+        figure(f"memory of the proxy, {HOSTS} hosts, PSS", "MB", "memory"),
+    ]
+
+
+@contextmanager
+def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
+    backend, port = free_port(), free_port()
+    sites = [ingress(f"s{n}", (f"s{n}.lab", "Prefix", "/", f"s{n}:{backend}")) for n in range(HOSTS)]
+    services = [service(f"s{n}", _BACKEND, ("http", backend)) for n in range(HOSTS)]
+    view = view_of(settings(httpPort=port), *sites, *services)
+    with ExitStack() as stack:
+
+        def start(name: str, address: tuple[str, int], text: str, *command: str) -> _Running:
+            (folder / name).write_text(text)
+            log = stack.enter_context((folder / f"{name}.log").open("w"))
+            process = subprocess.Popen([*command, folder / name], env={"HOME": str(folder)}, stdout=log, stderr=log)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            until(f"{name} listens", lambda: _listens(address), holds=bool)
+            return _Running(address, process.pid)
+
+        answering = f"frontend all\n  bind {_BACKEND}:{backend}\n  http-request return status 200\n"
+        start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", "/usr/sbin/haproxy", "-f")
+        ours = stack.enter_context(running_proxy(folder / "ours", LOOK_SECONDS="0.1"))
+        ours.serve(routes_of(view, routing.ingress_routes(view).listeners))
+        (folder / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
+        config = caddy.config(view, beside_haproxy=False) | {"admin": {"disabled": True}}
+        config["apps"]["http"]["servers"]["http"]["listen"] = [f"127.0.0.2:{port}"]
+        yield {
+            "ours": _Running((ours.address, port), ours.pid),
+            _BY_HAND: start("hand", ("127.0.0.1", port), _by_hand(folder, port, backend), "/usr/sbin/haproxy", "-f"),
+            _CADDY: start("caddy.json", ("127.0.0.2", port), json.dumps(config), "/usr/bin/caddy", "run", "--config"),
+        }
+
+
+def _by_hand(folder: Path, port: int, backend: int) -> str:
+    """Return what one would write for the same hosts: a map of them, and the usual headers for the backends."""
+    frontend = f"""frontend all
+  bind 127.0.0.1:{port}
+  option forwardfor
+  http-request set-header x-forwarded-proto http
+  http-request set-header x-forwarded-host %[req.hdr(host)]
+  use_backend %[req.hdr(host),field(1,:),lower,map_str({folder}/hosts.map)]
+"""
+    return _DEFAULTS + frontend + "".join(f"backend s{n}\n  server s {_BACKEND}:{backend}\n" for n in range(HOSTS))
+
+
+def _listens(address: tuple[str, int]) -> bool:
+    with socket.socket() as tried:
+        return tried.connect_ex(address) == 0
+
+
+def _load(proxy: _Running, seconds: int) -> dict[str, float]:
+    command = ["wrk", "-t1", f"-c{_CONNECTIONS}", f"-d{seconds}s", "--latency", "-H", f"Host: s{HOSTS // 2}.lab"]
+    before = machine.own_cpu_seconds(proxy.pid)
+    url = "http://{}:{}/some/path".format(*proxy.address)
+    printed = subprocess.run([*command, url], capture_output=True, text=True, check=True).stdout
+    used = machine.own_cpu_seconds(proxy.pid) - before
+    found = re.search(r"99%\s+([\d.]+)(\w+).*?(\d+) requests in.*Requests/sec:\s+([\d.]+)", printed, re.DOTALL)
+    assert found and "Non-2xx" not in printed and "Socket errors" not in printed, printed
+    return {
+        "rate": float(found[4]),
+        "p99": float(found[1]) * _MILLISECONDS[found[2]],
+        "cpu": used / int(found[3]) * 1e6,
+        "memory": machine.memory_mb(proxy.pid)["pss"],
+    }
