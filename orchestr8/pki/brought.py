@@ -9,10 +9,13 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from orchestr8.limits import KIB
 from orchestr8.pki.certificates import key_pair_problem
 
 _CACHED = 2048  # more than fit into a proxy's configuration, which is made anew for each change
 _RSA_BITS_MIN, _CURVE_BITS_MIN = 2048, 256
+# All sites share the room in a proxy's configuration: no single Secret may take it.
+_PAIR_BYTES_MAX, AUTHORITIES_BYTES_MAX = 64 * KIB, 256 * KIB
 _PEM = serialization.Encoding.PEM
 _UNREADABLE = (
     ValueError,
@@ -38,8 +41,10 @@ def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
     if weakness := _weakness(leaf):
         return f"holds a certificate {weakness}"
     chain = b"".join(each.public_bytes(_PEM) for each in (leaf, *(each for each in issuers if not _weakness(each))))
-    key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)  # see above
+    key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)
     plain = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    if len(chain) + len(plain) > _PAIR_BYTES_MAX:
+        return f"holds more than {_PAIR_BYTES_MAX // KIB} KiB: leave only the certificate and those that have issued it"
     return chain.decode(), plain.decode()
 
 

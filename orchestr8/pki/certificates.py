@@ -256,7 +256,8 @@ def key_pair_problem(chain_pem: bytes, key_pem: bytes) -> str:
     except (ValueError, IndexError, UnsupportedAlgorithm):
         return "holds no certificate that can be read"
     try:
-        key = serialization.load_pem_private_key(key_pem, password=None)
+        # Nothing is computed with it here, and testing the primes of 200 keys would hold a master up for seconds.
+        key = serialization.load_pem_private_key(key_pem, password=None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return "holds no private key that can be read without a password"
     if isinstance(key, ec.EllipticCurvePrivateKey) and not isinstance(key.curve, _CURVES):

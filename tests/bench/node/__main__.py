@@ -5,7 +5,7 @@ neither the scheduler nor a second node helps; beside them stands bare Podman on
 set-up of a pod), starts (pods a second), memory (a worker with 0, 50 and 110 pods), rules (how soon a change of one
 Service takes packets), requests (through a Service and to the pod directly), moves (a load balancer's address), names
 (the cluster's DNS asked by a pod), policies (how soon a change of network policies is in force), records (a day
-of usage, a search in a log).
+of usage, a search in a log), proxy (requests through the ingress proxy), hosts (a change among 1,000 hosts).
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from pathlib import Path
 from tests.bench import machine, pods
 from tests.bench.client import Way
 from tests.bench.figures import Figure
-from tests.bench.node import links, memory, names, policies, records, services, starts
+from tests.bench.node import links, many_hosts, memory, names, policies, proxy, records, services, starts
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("links", "rules", "requests", "names", "policies", "records", "moves", "starts", "memory")
+_PARTS = ("links", "rules", "requests", "names", "policies", "records", "proxy", "moves", "starts", "memory", "hosts")
 
 
 def with_one_worker(run: Run, repetitions: int) -> list[str]:
@@ -37,6 +37,7 @@ def with_one_worker(run: Run, repetitions: int) -> list[str]:
         way = Way(inside, cluster.kubeconfig)
         run.part("starts", lambda: starts.measure(cluster, way, repetitions))
         run.part("memory", lambda: memory.measure(cluster, way))
+        run.part("hosts", lambda: many_hosts.measure(cluster, way, repetitions))
     return traces(lab.id)
 
 
@@ -67,9 +68,10 @@ def main() -> int:
     run.part("names", lambda: names.measure(repetitions))
     run.part("policies", lambda: policies.measure(repetitions))
     run.part("records", lambda: records.measure(repetitions))
+    run.part("proxy", lambda: proxy.measure(2 * repetitions, 2))
     if run.wants("moves"):
         run.cluster("a cluster that moves an address", lambda: with_addresses(run, repetitions))
-    if run.wants("starts", "memory"):
+    if run.wants("starts", "memory", "hosts"):
         run.cluster("a cluster of one worker", lambda: with_one_worker(run, repetitions))
     return run.finish(options.output)
 

@@ -16,11 +16,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from tests.bench.client import Requests, Way
 from tests.bench.figures import Figure
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import ask
 from tests.cluster.ingress.conftest import SETTINGS, settings
+from tests.cluster.lab.inside import entered
 
 HOSTS, CERTIFICATES = 1_000, 200
 _IN_DEFAULT = "/api/v1/namespaces/default"
@@ -30,10 +32,17 @@ _QUIET_SECONDS = 2.0  # a proxy rests for a second after each change
 _PEM = serialization.Encoding.PEM
 
 
-def measure(cluster: Cluster, repetitions: int) -> list[Figure]:
+def measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
+    with entered(cluster.lab.segment):
+        return _measure(cluster, way, repetitions)
+
+
+def _measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
     api, (worker,) = cluster.api, cluster.workers
-    for each in objects():
-        api.request("POST", _INGRESSES if each["kind"] == "Ingress" else f"{_IN_DEFAULT}/{each['kind'].lower()}s", each)
+    made = objects()
+    with Requests(way, way.servers[0]) as request:
+        for each in made:
+            request("POST", _INGRESSES if each["kind"] == "Ingress" else f"{_IN_DEFAULT}/{each['kind'].lower()}s", each)
     api.request("POST", SETTINGS, settings(enabled=True))
 
     def wait_for(host: str, seconds: float) -> None:

@@ -2,6 +2,9 @@
 
 wrk keeps 32 connections to one of the hosts. The backend is another HAProxy, which answers by itself. All is on
 127.0.0.0/8 and shares the machine's cores, so the ratios say more than the figures.
+
+HAProxy by hand runs twice: with the duties of ours, which takes headers of 32 KiB and keeps each request to send it
+again if a pod closes its connection, and bare, which fails such requests and saves the copy.
 """
 
 from __future__ import annotations
@@ -28,8 +31,10 @@ from tests.unit.master.controllers.ingress.objects import ingress, service, sett
 HOSTS = 100
 _CONNECTIONS = 32
 _BACKEND = "127.96.0.1"
-_BY_HAND, _CADDY = "HAProxy by hand", "Caddy"
+_BY_HAND, _BARE, _CADDY = "HAProxy by hand", "bare HAProxy", "Caddy"
+_DUTIES = "  retry-on conn-failure empty-response\n  option redispatch 1\n"
 _DEFAULTS = "defaults\n  mode http\n  timeout connect 5s\n  timeout client 1m\n  timeout server 1m\n"
+_HAPROXY = ("/usr/sbin/haproxy", "-f")
 _MILLISECONDS = {"us": 0.001, "ms": 1.0, "s": 1000.0}
 
 
@@ -46,12 +51,16 @@ def measure(repetitions: int, seconds: int) -> list[Figure]:
                 runs[name].append(_load(proxies[name], seconds))
 
     def figure(name: str, unit: str, key: str) -> Figure:
-        ours, by_hand, of_caddy = ([run[key] for run in runs[each]] for each in ("ours", _BY_HAND, _CADDY))
-        return Figure(name, unit, ours, peer=Series(_BY_HAND, by_hand), beside=[Series(_CADDY, of_caddy)])
+        ours, peer, *others = (Series(each, [run[key] for run in made]) for each, made in runs.items())
+        return Figure(name, unit, ours.values, peer=peer, beside=others)
 
-    ratios = [ours["rate"] / theirs["rate"] for ours, theirs in zip(runs["ours"], runs[_BY_HAND], strict=True)]
+    def ratio(other: str) -> Figure:
+        ratios = [ours["rate"] / theirs["rate"] for ours, theirs in zip(runs["ours"], runs[other], strict=True)]
+        return Figure(f"requests through the proxy to those through {other}", "ratio", ratios, 0.95, at_least=True)
+
     return [
-        Figure("requests through the proxy to those through HAProxy by hand", "ratio", ratios, 0.95, at_least=True),
+        ratio(_BY_HAND),
+        ratio(_BARE),
         figure("requests through the proxy", "/s", "rate"),
         figure("latency through the proxy, p99", "ms", "p99"),
         figure("processor time of the proxy for a request", "µs", "cpu"),
@@ -67,6 +76,9 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
     view = view_of(settings(httpPort=port), *sites, *services)
     with ExitStack() as stack:
 
+        def by_hand(name: str, address: str, head: str) -> _Running:
+            return start(name, (address, port), head + _by_hand(folder, address, port, backend), *_HAPROXY)
+
         def start(name: str, address: tuple[str, int], text: str, *command: str) -> _Running:
             (folder / name).write_text(text)
             log = stack.enter_context((folder / f"{name}.log").open("w"))
@@ -77,7 +89,7 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
             return _Running(address, process.pid)
 
         answering = f"frontend all\n  bind {_BACKEND}:{backend}\n  http-request return status 200\n"
-        start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", "/usr/sbin/haproxy", "-f")
+        start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", *_HAPROXY)
         ours = stack.enter_context(running_proxy(folder / "ours", LOOK_SECONDS="0.1"))
         ours.serve(routes_of(view, routing.ingress_routes(view).listeners))
         (folder / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
@@ -85,21 +97,22 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
         config["apps"]["http"]["servers"]["http"]["listen"] = [f"127.0.0.2:{port}"]
         yield {
             "ours": _Running((ours.address, port), ours.pid),
-            _BY_HAND: start("hand", ("127.0.0.1", port), _by_hand(folder, port, backend), "/usr/sbin/haproxy", "-f"),
+            _BY_HAND: by_hand("hand", "127.0.0.1", f"global\n  tune.bufsize 32768\n{_DEFAULTS}{_DUTIES}"),
+            _BARE: by_hand("bare", "127.0.0.3", _DEFAULTS),
             _CADDY: start("caddy.json", ("127.0.0.2", port), json.dumps(config), "/usr/bin/caddy", "run", "--config"),
         }
 
 
-def _by_hand(folder: Path, port: int, backend: int) -> str:
+def _by_hand(folder: Path, address: str, port: int, backend: int) -> str:
     """Return what one would write for the same hosts: a map of them, and the usual headers for the backends."""
     frontend = f"""frontend all
-  bind 127.0.0.1:{port}
+  bind {address}:{port}
   option forwardfor
   http-request set-header x-forwarded-proto http
   http-request set-header x-forwarded-host %[req.hdr(host)]
   use_backend %[req.hdr(host),field(1,:),lower,map_str({folder}/hosts.map)]
 """
-    return _DEFAULTS + frontend + "".join(f"backend s{n}\n  server s {_BACKEND}:{backend}\n" for n in range(HOSTS))
+    return frontend + "".join(f"backend s{n}\n  server s {_BACKEND}:{backend}\n" for n in range(HOSTS))
 
 
 def _listens(address: tuple[str, int]) -> bool:

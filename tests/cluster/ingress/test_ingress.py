@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import socket
 import subprocess
 import sys
 from typing import Any
@@ -16,9 +17,10 @@ from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
-from tests.cluster.ingress.conftest import SETTINGS, apply
+from tests.cluster.ingress.conftest import PROXIES, SETTINGS, apply
 from tests.cluster.manifests import deployment, service
 
+REFUSAL = 'reason="ProxyRefusedConfiguration"'
 AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
 
 
@@ -68,6 +70,12 @@ def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, 
     return answer[1]
 
 
+def proxy_on(cluster: Cluster, node: str) -> dict[str, Any]:
+    """Return the status of the container of a node's proxy; {} while it has none."""
+    pods = [pod for pod in cluster.api.items(PROXIES) if pod["spec"]["nodeName"] == node]
+    return next((each for pod in pods for each in pod["status"].get("containerStatuses", ())), {})
+
+
 def test_hosts_and_paths_lead_to_services_on_every_node(ingress_on: Cluster, kubectl: Program) -> None:
     apply(
         kubectl,
@@ -114,6 +122,10 @@ def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Clus
             create_certificate(kubectl, "one", "one.lab")
             kubectl("create", "ingress", "web", "--rule=one.lab/*=a:http,tls=one")
             (problem,) = until("status tells", refusals, holds=bool, seconds=60)
+            until("/metrics tells", lambda: kubectl.out("get", "--raw", "/metrics"), holds=lambda it: REFUSAL in it)
+            w1.run(["podman", "kill", proxy_on(ingress_on, "w1")["containerID"].rpartition("/")[2]])
+            until("it is restarted", lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it["restartCount"])
+            asked_until(w1.ip, "one.lab", status=404)  # the last good configuration, which has no such host
         finally:
             other.kill()
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
@@ -128,12 +140,34 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
     address = ingress_on.workers[0].ip
     asked_until(address, "load.lab", "/")
     with Asking(address, "load.lab") as asking:
-        for number in range(4):
-            apply(kubectl, ingress("other", (f"n{number}.lab", "/", "a")))
-            asked_until(address, f"n{number}.lab", "/healthz")
+        with socket.create_connection((address, 80), 10) as slow:
+            slow.sendall(b"GET /healthz HTTP/1.1\r\nHost: load.lab\r\n")
+            for number in range(4):
+                apply(kubectl, ingress("other", (f"n{number}.lab", "/", "a")))
+                asked_until(address, f"n{number}.lab", "/healthz")
+            slow.sendall(b"\r\n")
+            assert slow.recv(12) == b"HTTP/1.1 200", "the process of four changes ago still serves what it has begun"
         kubectl("rollout", "restart", "deployment/a")
         kubectl("rollout", "status", "deployment/a", "--timeout=40s")
     assert asking.failures == [] and asking.count > 100
+
+
+def test_a_node_without_haproxy_serves_by_caddy_until_it_has_the_package(ingress_on: Cluster, kubectl: Program) -> None:
+    def served_by(program: str, lacking: list[str]) -> None:
+        until(program, lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it.get("name") == program and it["ready"])
+        asked_until(w1.ip, "a.lab", "/healthz")
+        assert [
+            each["hurts"] for each in ingress_on.status()["problems"] if each["reason"] == "HAProxyMissing"
+        ] == lacking
+
+    w1 = ingress_on.lab["w1"]
+    apply(kubectl, *web("a"), ingress("web", ("a.lab", "/", "a")))
+    w1.run(["mount", "--bind", "/dev/null", "/usr/sbin/haproxy"])
+    try:
+        served_by("caddy", ["node w1"])
+    finally:
+        w1.run(["umount", "/usr/sbin/haproxy"])
+    served_by("haproxy", [])
 
 
 @pytest.mark.program("Pebble", "ran its main job", "as the ACME authority: issues the certificate of an Ingress")

@@ -26,6 +26,7 @@ from orchestr8.api.network.ingress import (
     IngressStatus,
 )
 from orchestr8.api.network.reservations import API_SERVICE
+from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
@@ -132,9 +133,17 @@ def _is_named(view: View, kind: str, namespace: str, name: str) -> bool:
         backends = [ingress.spec.default_backend]
         backends += [path.backend for rule in ingress.spec.rules if rule.http is not None for path in rule.http.paths]
         services = {each.service.name for each in backends if each is not None and each.service is not None}
-        if name in services or (kind == "EndpointSlice" and any(name.startswith(f"{each}-") for each in services)):
+        if kind == "Service" and name in services:
+            return True
+        if kind == "EndpointSlice" and any(
+            nginx.dials_pods(ingress) or _is_headless(view.get(Service, namespace, each)) for each in services
+        ):
             return True
     return False
+
+
+def _is_headless(service: Service | None) -> bool:
+    return service is not None and service.spec.cluster_ip == "None"
 
 
 def _class(view: View) -> list[Write]:

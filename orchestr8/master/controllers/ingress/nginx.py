@@ -47,6 +47,7 @@ _CORS_METHODS = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
 _CORS_HEADERS = (
     "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
 )
+_USERS_MAX = 1000
 _CORS_SECONDS = 20 * 24 * 3600
 
 
@@ -70,6 +71,10 @@ class Annotated(msgspec.Struct, frozen=True, kw_only=True):
 
 def is_guarded(ingress: Ingress) -> bool:
     return any(PREFIX + name in ingress.metadata.annotations for name in _GUARDS)
+
+
+def dials_pods(ingress: Ingress) -> bool:
+    return PREFIX + "affinity" in ingress.metadata.annotations
 
 
 def secret_names(ingress: Ingress) -> list[str]:
@@ -118,7 +123,7 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
         given.close("ssl-passthrough", "the proxy cannot ask for a password or certificate in TLS that it passes on")
     for name in sorted(given.unread):
         given.ignore(name, "the proxy is not nginx" if name.endswith("-snippet") else "the proxy has nothing like it")
-    return msgspec.structs.replace(read, closed=given.closed, ignored=tuple(given.ignored))
+    return msgspec.structs.replace(read, closed=given.closed, ignored=tuple(dict.fromkeys(given.ignored)))
 
 
 class _Given:
@@ -138,6 +143,10 @@ class _Given:
     def close(self, name: str, why: str) -> None:
         self.closed = self.closed or f"annotation {PREFIX}{name} cannot be obeyed, so all is answered with 503: {why}"
 
+    def pass_over(self, *beginnings: str) -> None:
+        """Forget the details of what is switched off, as nginx does."""
+        self.unread = {name: text for name, text in self.unread.items() if not name.startswith(beginnings)}
+
     def text(self, name: str, default: str = "") -> str:
         return self.unread.pop(name, "").strip() or default
 
@@ -146,7 +155,7 @@ class _Given:
 
     def choice(self, name: str, *choices: str) -> str:
         text = self.text(name)
-        chosen = next((each for each in choices if each.lower() == text.lower()), "")
+        chosen = text and next((each for each in choices if each.lower() == text.lower()), "")
         if text and not chosen:
             self.ignore(name, f"it can only be {' or '.join(choices)}")
         return chosen
@@ -226,9 +235,9 @@ def _basic_auth(given: _Given) -> BasicAuth | None:
             given.ignore("auth-secret", f"one of its users cannot log in: {why}")
         else:
             users.append((name, hashed))
-    if not users:
-        given.close("auth-secret", why)
-    return BasicAuth(realm=given.text("auth-realm"), users=tuple(users))
+    if not 0 < len(users) <= _USERS_MAX:
+        given.close("auth-secret", f"it may have {_USERS_MAX} users" if users else why)
+    return BasicAuth(realm=given.text("auth-realm"), users=tuple(users[:_USERS_MAX]))
 
 
 def _client_certificates(given: _Given) -> ClientCertificates | None:
@@ -243,8 +252,11 @@ def _client_certificates(given: _Given) -> ClientCertificates | None:
 
 
 def _cors(given: _Given) -> Cors | None:
+    if not given.flag("enable-cors"):
+        given.pass_over("cors-")
+        return None
     origins, seconds = given.items("cors-allow-origin", "*"), given.number("cors-max-age")
-    cors = Cors(
+    return Cors(
         origins=origins,
         methods=given.items("cors-allow-methods", _CORS_METHODS),
         headers=given.items("cors-allow-headers", _CORS_HEADERS),
@@ -253,17 +265,18 @@ def _cors(given: _Given) -> Cors | None:
         credentials=given.flag("cors-allow-credentials", default=True) and "*" not in origins,
         max_age_seconds=_CORS_SECONDS if seconds is None else seconds,
     )
-    return cors if given.flag("enable-cors") else None
 
 
 def _session(given: _Given) -> Session | None:
-    given.choice("affinity-mode", "balanced", "persistent")  # a client stays as long as its pod does, in both
     if given.text("session-cookie-hash"):
         given.ignore("session-cookie-hash", "the cookie is always made by SHA-256")
+    if not given.choice("affinity", "cookie"):
+        given.pass_over("session-cookie-", "affinity-mode")
+        return None
+    given.choice("affinity-mode", "balanced", "persistent")  # a client stays as long as its pod does, in both
     ages = given.number("session-cookie-max-age"), given.number("session-cookie-expires")
-    session = Session(
+    return Session(
         cookie=given.text("session-cookie-name", "INGRESSCOOKIE"),
         max_age_seconds=ages[0] or ages[1] or None,
         path=given.text("session-cookie-path", "/"),
     )
-    return session if given.choice("affinity", "cookie") else None

@@ -158,7 +158,7 @@ def proxy_pod(which: ProxySet, node: str, program: Container, secret: str, made_
             volumes=(
                 Volume(name="config", secret=SecretVolumeSource(secret_name=secret)),
                 Volume(name="data", empty_dir=EmptyDirVolumeSource()),
-                Volume(name="run", empty_dir=EmptyDirVolumeSource()),
+                Volume(name="run", empty_dir=EmptyDirVolumeSource(medium="Memory")),
             ),
         ),
     )

@@ -24,4 +24,6 @@ def read_certificate(view: View, namespace: str, name: str) -> Certificate | str
 
 def authorities_problem(pem: str) -> str:
     """Return what is wrong with certificates that are to be trusted, or ""."""
+    if len(pem) > brought.AUTHORITIES_BYTES_MAX:
+        return f"holds more than {brought.AUTHORITIES_BYTES_MAX} bytes: leave only the authorities that are needed"
     return "" if brought.authorities(pem) else "holds no certificate that can be read"

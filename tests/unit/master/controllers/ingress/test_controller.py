@@ -20,6 +20,7 @@ from orchestr8.master.controllers.proxy.pods import haproxy_pod, node_proxies
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
+from orchestr8.store.view import Change
 from tests.unit.master.controllers.ingress.objects import NOW, ingress, node, service, settings, view_of
 
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"))
@@ -163,3 +164,14 @@ def test_caddy_does_not_serve_to_all_what_other_nodes_guard() -> None:
 
     lacking = node("w3", "10.0.0.3", haproxy=False)
     assert is_dialled(lacking) and not is_dialled(lacking, *NODES)
+
+
+def test_endpoints_wake_it_only_where_the_proxy_dials_them() -> None:
+    def wakes(*objects: dict[str, Any]) -> bool:
+        change = Change(1, Key("EndpointSlice", "shop", "any-name"), None, None)
+        return bool(list(controller.affected(change, view_of(*objects))))
+
+    sticky = ingress(
+        "web", ("h.com", "Prefix", "/", "a:80"), annotations={"nginx.ingress.kubernetes.io/affinity": "cookie"}
+    )
+    assert (wakes(WEB, A), wakes(WEB, service("a", "None")), wakes(sticky, A)) == (False, True, True)

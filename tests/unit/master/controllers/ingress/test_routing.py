@@ -239,11 +239,17 @@ def test_a_host_that_is_named_only_for_its_certificate_is_served_by_the_rules_th
     assert (dialled(view, "h.com", "/"), dialled(view, "a.w.com", "/")) == ("10.96.0.1:80", "10.96.0.2:8080")
 
 
+def with_long_chain(secret: dict[str, Any]) -> dict[str, Any]:
+    chain = base64.b64decode(secret["data"]["tls.crt"]) * 200
+    return {**secret, "data": {**secret["data"], "tls.crt": base64.b64encode(chain).decode()}}
+
+
 @pytest.mark.parametrize(
     ("secret", "wrong"),
     [
         (tls("t", key=ca.key_to_pem(ca.new_key())), "holds a certificate and a key that do not belong together"),
         (tls("t", key=b"none"), "holds no private key that can be read without a password"),
+        (with_long_chain(tls("t")), "holds more than 64 KiB: leave only the certificate and those that have issued it"),
         ({**tls("t"), "data": {"tls.crt": "eA==", "tls.key": "eA=="}}, "holds no certificate that can be read"),
     ],
 )

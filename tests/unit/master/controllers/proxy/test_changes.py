@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import os
 import signal
@@ -94,6 +95,22 @@ def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(proxy, 
         for client in clients:
             client.join()
     assert set(statuses) == {200}
+
+
+def test_a_request_that_a_leaving_pod_drops_is_sent_to_another_unless_that_may_do_harm(proxy, echoes):
+    def drop_all(server):
+        with contextlib.suppress(OSError):
+            while True:
+                with server.accept()[0] as peer:
+                    peer.recv(65536)
+
+    with socket.create_server(("127.0.0.1", 0)) as leaving:
+        threading.Thread(target=drop_all, args=(leaving,), daemon=True).start()
+        pods = Backend(addresses=(leaving.getsockname(), echoes.start("staying")))
+        proxy.serve(Routes(listeners=(listener(Rule(backends=(pods,))),)))
+        assert {proxy.ask(HTTP, "h.com").backend for _ in range(4)} == {"staying"}
+        assert {proxy.ask(HTTP, "h.com", method="POST").status for _ in range(4)} == {200, 502}
+        leaving.shutdown(socket.SHUT_RDWR)
 
 
 def test_old_processes_end_after_their_time_or_when_there_are_too_many(tmp_path, echoes, monkeypatch):
