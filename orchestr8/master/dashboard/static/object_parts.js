@@ -1,0 +1,119 @@
+// Draw the columns and sections that the pages of workloads, pods, network and storage have in common.
+import {
+  action,
+  age,
+  facts,
+  h,
+  href,
+  notice,
+  objectLink,
+  path,
+  problemList,
+  quote,
+  fill,
+  status,
+  table,
+} from "./lib/ui.js";
+import { podState, restartsOf } from "./workload_state.js";
+
+/** Return the option that gives a command the page's namespace. */
+export const scopeOption = (namespace) => (namespace ? `-n ${quote(namespace)}` : "-A");
+
+/** Return the words that name an object in a command. */
+export const named = ({ kind, metadata }) =>
+  `${kind.toLowerCase()}/${quote(metadata.name)} ${scopeOption(metadata.namespace)}`;
+
+export const keyOf = ({ metadata }) => `${metadata.namespace}/${metadata.name}`;
+
+export const lines = (items) => (items.length ? items.map((each) => h("div", each)) : muted("none"));
+
+export const muted = (text) => h("span", { class: "muted" }, text);
+
+export const textColumn = (title, text, more) => ({ title, cell: text, text, ...more });
+
+export function stateColumn(stateOf) {
+  const cell = (object) => status(stateOf(object).tone, stateOf(object).word);
+  return { title: "State", cell, text: (object) => stateOf(object).word };
+}
+
+/** Return the column of names, and that of namespaces unless the list is of one. */
+export function nameColumns(
+  namespace,
+  cell = ({ kind, metadata }) => objectLink(kind, metadata.namespace, metadata.name),
+) {
+  const name = { title: "Name", cell, text: (object) => object.metadata.name };
+  return namespace ? [name] : [name, textColumn("Namespace", (object) => object.metadata.namespace)];
+}
+
+export const ageColumn = {
+  title: "Age",
+  cell: (object) => age(object.metadata.creationTimestamp),
+  text: () => "",
+  sort: (object) => -Date.parse(object.metadata.creationTimestamp),
+};
+
+export function podTable(namespace, options) {
+  const ready = (pod) => (pod.status?.containerStatuses ?? []).filter((each) => each.ready).length;
+  const columns = [
+    ...nameColumns(namespace),
+    stateColumn(podState),
+    textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
+    textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
+    textColumn("Node", (pod) => pod.spec.nodeName ?? "none"),
+    ageColumn,
+  ];
+  return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
+}
+
+export function labelFacts({ metadata }) {
+  const pairs = (map = {}) =>
+    lines(
+      Object.entries(map)
+        .filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
+        .map(([key, value]) => h("span", { class: "mono" }, `${key}=${value}`)),
+    );
+  return facts([
+    ["Labels", pairs(metadata.labels)],
+    ["Annotations", pairs(metadata.annotations)],
+  ]);
+}
+
+/** Return an element with the problems whose subject `matches`, which is empty while there are none. */
+export async function problemsOf(page, matches) {
+  const box = h("div");
+  await page.problems(({ problems }) => {
+    const own = problems.filter(({ subject }) => matches(subject));
+    fill(box, own.length > 0 && problemList(own));
+  });
+  return box;
+}
+
+/** Keep `list` filled from a path that the user may lack the right for, and return it, or the reason in its place. */
+export async function listOrReason(page, listPath, list, rowsOf = (items) => items) {
+  const box = h("div", list);
+  const draw = (items, error) => {
+    list.show(rowsOf(items));
+    if (error) box.replaceChildren(notice("idle", error.message));
+    else if (!list.parentNode) box.replaceChildren(list);
+  };
+  await page.live(listPath, draw, { optional: true });
+  return box;
+}
+
+export function editButton({ kind, metadata: { namespace, name } }) {
+  const run = async () => {
+    const { openEditor } = await import("./edit.js");
+    await openEditor({ path: path(kind, namespace, name), title: `Edit ${kind} ${name}` });
+  };
+  return action("Edit", { need: { verb: "update", kind, namespace, name }, run });
+}
+
+export function goneNotice(kind, namespace, name) {
+  const timeline = h("a", { href: href("timeline", namespace, kind.toLowerCase(), name) }, "Its timeline");
+  return notice(
+    "idle",
+    `There is no ${kind} ${name} in namespace ${namespace} now. `,
+    timeline,
+    " tells what became of it.",
+  );
+}

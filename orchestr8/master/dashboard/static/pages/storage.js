@@ -1,0 +1,176 @@
+// Show claims, volumes and storage classes: where the data lies, who uses it, and why a claim waits.
+import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
+import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../object_parts.js";
+import { scopeOption, stateColumn, textColumn } from "../object_parts.js";
+
+const VOLUMES = "/orchestr8/v1/volumes";
+const USAGE_SECONDS = 30; // each answer asks every node
+const SELECTED_NODE = "volume.kubernetes.io/selected-node";
+const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
+const TONES = { Bound: "ok", Available: "idle", Pending: "busy", Terminating: "busy", Released: "warn" };
+
+function phaseState(object) {
+  const word = object.metadata.deletionTimestamp ? "Terminating" : (object.status?.phase ?? "Pending");
+  return { tone: TONES[word] ?? "bad", word };
+}
+
+const plainName = (object) => object.metadata.name;
+
+export default async function (page) {
+  const { namespace } = page;
+  page.title("Storage");
+  page.command(`orchestr8 get persistentvolumeclaims ${scopeOption(namespace)}`);
+  const known = { claims: [], pods: null, events: [], volumes: [], usage: new Map() };
+  const claims = claimTable(namespace);
+  const redraw = () => claims.show(claimRows(known));
+  const keep = (name) => (items, error) => ((known[name] = error && name === "pods" ? null : items), redraw(), items);
+  const ofClaims = `${path("Event", namespace)}?fieldSelector=involvedObject.kind%3DPersistentVolumeClaim`;
+  const inScope = (volume) => !namespace || [undefined, namespace].includes(volume.spec.claimRef?.namespace);
+  const [problems, volumes, classes] = await Promise.all([
+    problemsOf(
+      page,
+      (subject) => subject.kind === "persistentvolumeclaim" && [subject.namespace, ""].includes(namespace),
+    ),
+    listOrReason(page, path("PersistentVolume"), volumeTable(), (items) => keep("volumes")(items).filter(inScope)),
+    listOrReason(page, path("StorageClass"), classTable()),
+    page.live(path("PersistentVolumeClaim", namespace), keep("claims")),
+    page.live(path("Pod", namespace), keep("pods"), { optional: true }),
+    page.live(ofClaims, keep("events"), { optional: true }),
+  ]);
+  if (await may({ verb: "get", path: VOLUMES })) {
+    // Not waited for: a silent node holds this answer up for seconds.
+    page.every(USAGE_SECONDS, async () => {
+      const answer = await api.get(VOLUMES, { signal: page.signal }).catch(() => ({ volumes: [] }));
+      keep("usage")(new Map(answer.volumes.map((each) => [each.volume, each.usedBytes])));
+    });
+  }
+  return [problems, section("Claims", claims), section("Volumes", volumes), section("Storage classes", classes)];
+}
+
+/** Return the keys of the claims that a pod uses, those that are made for it included. */
+const claimsOf = ({ metadata, spec }) =>
+  (spec.volumes ?? [])
+    .map((each) => (each.ephemeral ? `${metadata.name}-${each.name}` : each.persistentVolumeClaim?.claimName))
+    .filter(Boolean)
+    .map((name) => `${metadata.namespace}/${name}`);
+
+function claimRows({ claims, pods, events, volumes, usage }) {
+  const active = (pods ?? []).filter((pod) => !["Succeeded", "Failed"].includes(pod.status?.phase));
+  const uses = Map.groupBy(
+    active.flatMap((pod) => claimsOf(pod).map((key) => ({ key, pod }))),
+    (each) => each.key,
+  );
+  const inOrder = events.toSorted((a, b) => a.metadata.resourceVersion - b.metadata.resourceVersion);
+  const lastWords = new Map(inOrder.map((event) => [event.involvedObject.uid, event.message]));
+  const volumeByName = new Map(volumes.map((volume) => [volume.metadata.name, volume]));
+  return claims.map((claim) => ({
+    ...claim,
+    users: pods && (uses.get(keyOf(claim)) ?? []).map((each) => each.pod),
+    lastWord: lastWords.get(claim.metadata.uid),
+    volume: volumeByName.get(claim.spec.volumeName),
+    usedBytes: usage.get(claim.spec.volumeName),
+  }));
+}
+
+function whyItWaits({ metadata, status: { phase } = {}, users, lastWord }) {
+  if (metadata.deletionTimestamp) return users?.length ? "It goes when no pod uses it any more." : "";
+  if (phase === "Bound") return "";
+  const unplaced = users
+    ?.flatMap((pod) => pod.status?.conditions ?? [])
+    .find((each) => each.reason === "Unschedulable");
+  return unplaced ? `${lastWord ?? "It has no volume"}. Its pod has no node: ${unplaced.message}` : (lastWord ?? "");
+}
+
+/** Return where a volume's data lies: on which node or server, and in which folder. */
+function placeOf({ spec }) {
+  const terms = spec.nodeAffinity?.required?.nodeSelectorTerms ?? [];
+  const nodes = terms
+    .flatMap((term) => term.matchExpressions ?? [])
+    .filter((each) => each.key === "kubernetes.io/hostname" && each.operator === "In");
+  const host = nodes.length ? `node ${nodes.flatMap((each) => each.values).join(" or ")}` : "the node of its pod";
+  const [where, folder] = spec.nfs
+    ? [`NFS server ${spec.nfs.server}`, spec.nfs.path]
+    : spec.csi
+      ? [`driver ${spec.csi.driver}`, spec.csi.volumeHandle]
+      : [host, (spec.local ?? spec.hostPath)?.path];
+  return { where, folder };
+}
+
+/** Return the place of a claim's data. Without the right to read volumes, only a pod that uses it tells. */
+function claimPlace({ metadata, spec, volume, users }) {
+  if (volume) return placeOf(volume).where;
+  if (!spec.volumeName) return muted("nowhere yet");
+  const [user, first] = [users?.find((pod) => pod.spec.nodeName), metadata.annotations?.[SELECTED_NODE]];
+  return user ? `in use on node ${user.spec.nodeName}` : first ? `made on node ${first}` : muted("unknown");
+}
+
+function sizeOf({ spec, status, usedBytes }) {
+  const size = status?.capacity?.storage ?? spec.resources?.requests?.storage ?? "";
+  return Number.isFinite(usedBytes) ? `${bytes(usedBytes)} of ${size}` : size;
+}
+
+function claimState(claim) {
+  const [{ tone, word }, why] = [phaseState(claim), whyItWaits(claim)];
+  return [status(tone, word), why && h("div", { class: "muted" }, why)];
+}
+
+const podLinks = ({ metadata, users }) =>
+  users ? lines(users.map((pod) => objectLink("Pod", metadata.namespace, pod.metadata.name))) : muted("unknown");
+
+const claimTable = (namespace) =>
+  table({
+    label: "Claims",
+    empty: "There are no claims.",
+    columns: [
+      ...nameColumns(namespace, plainName),
+      { title: "State", cell: claimState },
+      textColumn("Size", sizeOf),
+      { title: "Data", cell: claimPlace },
+      { title: "Used by", cell: podLinks },
+      textColumn("Class", (claim) => claim.spec.storageClassName || "none"),
+      { title: "", cell: editButton },
+    ],
+  });
+
+const afterItsClaim = (policy) => (policy === "Delete" ? "data is deleted" : "data is kept");
+
+const volumeTable = () =>
+  table({
+    label: "Volumes",
+    empty: "There are no volumes.",
+    columns: [
+      textColumn("Name", plainName),
+      stateColumn(phaseState),
+      textColumn("Size", (volume) => volume.spec.capacity?.storage ?? ""),
+      {
+        title: "Data",
+        cell: (volume) => [placeOf(volume).where, h("div", { class: "muted mono" }, placeOf(volume).folder)],
+      },
+      textColumn("Claim", ({ spec }) => (spec.claimRef ? keyOf({ metadata: spec.claimRef }) : "none")),
+      textColumn("After its claim", (volume) => afterItsClaim(volume.spec.persistentVolumeReclaimPolicy)),
+      ageColumn,
+    ],
+  });
+
+const classTable = () =>
+  table({
+    label: "Storage classes",
+    filter: false,
+    empty: "There are no storage classes.",
+    columns: [
+      {
+        title: "Name",
+        cell: ({ metadata }) => [
+          metadata.name,
+          " ",
+          metadata.annotations?.[DEFAULT_CLASS] === "true" && h("span", { class: "badge" }, "default"),
+        ],
+      },
+      textColumn("Provisioner", (each) => each.provisioner),
+      textColumn("Volume is made", (each) =>
+        each.volumeBindingMode === "WaitForFirstConsumer" ? "with the first pod" : "at once",
+      ),
+      textColumn("After its claim", (each) => afterItsClaim(each.reclaimPolicy)),
+      textColumn("Can grow", (each) => (each.allowVolumeExpansion ? "yes" : "no")),
+    ],
+  });

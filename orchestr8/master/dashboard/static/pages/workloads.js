@@ -1,0 +1,83 @@
+// List the workloads of all kinds. With namespace, kind and name in the address, show that one.
+import { action, fill, h, notice, path, table } from "../lib/ui.js";
+import { ageColumn, keyOf, lines, nameColumns, scopeOption, stateColumn, textColumn } from "../object_parts.js";
+import { restartButton, rollBackButton } from "../workload_actions.js";
+import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, imagesOf, workloadState } from "../workload_state.js";
+
+const EXAMPLE = `apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: web}
+  template:
+    metadata:
+      labels: {app: web}
+    spec:
+      containers:
+        - name: web
+          image: docker.io/library/nginx:stable
+`;
+
+/** Return the image without its registry and folders, which are alike in most rows. */
+const imageTag = (image) =>
+  h(
+    "span",
+    { class: "mono", title: image },
+    image
+      .split("/")
+      .pop()
+      .replace(/(@\w+:\w{12})\w+/, "$1"),
+  );
+
+/** Tell whether a workload is a part of another one, as the ReplicaSets of a Deployment are. */
+const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
+
+const buttons = (workload) =>
+  ROLLING_KINDS.includes(workload.kind) &&
+  h("div", { class: "row buttons" }, restartButton(workload), rollBackButton(workload));
+
+export default async function (page) {
+  if (page.parts.length) return (await import("../workload_detail.js")).default(page);
+  const { namespace } = page;
+  page.title("Workloads");
+  page.command(`orchestr8 get deployments,statefulsets,daemonsets,cronjobs,jobs ${scopeOption(namespace)}`);
+  page.actions(createButton(namespace || "default"));
+  const list = table({
+    label: "Workloads",
+    empty: "There are no workloads.",
+    columns: [
+      ...nameColumns(namespace),
+      textColumn("Kind", (workload) => workload.kind),
+      stateColumn(workloadState),
+      textColumn("Pods", (workload) => workloadState(workload).count),
+      {
+        title: "Images",
+        cell: (each) => lines(imagesOf(each).map(imageTag)),
+        text: (each) => imagesOf(each).join(" "),
+      },
+      ageColumn,
+      { title: "", cell: buttons },
+    ],
+  });
+  const refusal = h("div");
+  const byKind = new Map();
+  const draw = (kind) => (items, error) => {
+    byKind.set(kind, error ? null : items.filter((each) => !isPart(each)));
+    list.show([...byKind.values()].flatMap((each) => each ?? []).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)));
+    const refused = WORKLOAD_KINDS.filter((each) => byKind.get(each) === null);
+    fill(
+      refusal,
+      refused.length > 0 && notice("idle", `Not shown, because you may not list them: ${refused.join(", ")}.`),
+    );
+  };
+  await Promise.all(WORKLOAD_KINDS.map((kind) => page.live(path(kind, namespace), draw(kind), { optional: true })));
+  return [refusal, list];
+}
+
+function createButton(namespace) {
+  const run = async () => (await import("../edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
+  return action("Create", { need: { verb: "create", kind: "Deployment", namespace }, run, primary: true });
+}

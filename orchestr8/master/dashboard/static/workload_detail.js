@@ -1,0 +1,178 @@
+// Show one workload: its roll-out, pods, revisions and timeline.
+import {
+  age,
+  api,
+  facts,
+  failure,
+  fill,
+  h,
+  href,
+  kindOf,
+  meter,
+  objectLink,
+  path,
+  section,
+  status,
+  table,
+} from "./lib/ui.js";
+import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
+import { nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
+import { timeline } from "./timeline.js";
+import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
+import { rollBackButton, scaleButton } from "./workload_actions.js";
+import { ROLLING_KINDS, SCALABLE_KINDS, WORKLOAD_KINDS, conditionOf, controllerOf } from "./workload_state.js";
+import { countsOf, imagesOf, selectorOf, workloadState } from "./workload_state.js";
+
+const REVISIONS_SECONDS = 10; // for the time of health alone: each change of the workload is a reason to ask too
+
+export default async function (page) {
+  const [namespace, lowerKind, name] = page.parts;
+  const kind = WORKLOAD_KINDS.find((each) => each.toLowerCase() === lowerKind);
+  if (!kind || !name) throw new Error("This address names no workload. It has the form workloads/NAMESPACE/KIND/NAME.");
+  const reference = { kind, metadata: { namespace, name } };
+  const rolls = ROLLING_KINDS.includes(kind);
+  page.title(name, h("a", { href: href("workloads", { namespace }) }, "Workloads"), `${kind} in ${namespace}`);
+  page.command(`orchestr8 describe ${named(reference)}`);
+
+  const summary = h("div", { class: "stack" });
+  const labels = h("div");
+  const revisions = rolls && revisionList(page, reference);
+  let workload;
+  await page.liveObject(kind, namespace, name, (object) => {
+    if (rolls && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
+    workload = object;
+    fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
+    fill(labels, object && labelFacts(object));
+  });
+  if (!workload) return summary;
+
+  page.actions(
+    h("a", { class: "button", href: href("logs", namespace, lowerKind, name) }, "Logs"),
+    rolls && restartButton(reference),
+    rolls && rollBackButton(reference),
+    SCALABLE_KINDS.includes(kind) && scaleButton(reference),
+    editButton(reference),
+  );
+  const [problems, children] = await Promise.all([
+    problemsOf(
+      page,
+      (subject) => subject.kind === lowerKind && subject.namespace === namespace && subject.name === name,
+    ),
+    kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
+    rolls && page.every(REVISIONS_SECONDS, revisions.refresh),
+  ]);
+  const resource = [kindOf(kind).plural, kindOf(kind).group].filter(Boolean).join(".");
+  return [
+    problems,
+    section(rolls ? "Roll-out" : "State", summary),
+    children,
+    rolls && section("Revisions", revisions.element),
+    section("Labels and annotations", labels),
+    section("Timeline", timeline({ resource, namespace, name }, page.signal)),
+  ];
+}
+
+/** Return a text that changes whenever the list of revisions may have changed. */
+const versionOf = (workload) => workload && `${workload.status?.observedGeneration} ${workloadState(workload).word}`;
+
+function summaryOf(workload) {
+  const { kind, metadata, spec } = workload;
+  const { tone, word } = workloadState(workload);
+  const owner = controllerOf(workload);
+  const trouble = [conditionOf(workload, "ReplicaFailure"), conditionOf(workload, "Failed")].find(
+    (each) => each?.status === "True",
+  );
+  const ofKind = { CronJob: cronJobFacts, Job: jobFacts }[kind] ?? replicaFacts;
+  return facts([
+    ["State", h("div", { class: "row" }, status(tone, word), trouble?.message, spec.paused && resumeButton(workload))],
+    ...ofKind(workload),
+    ["Images", lines(imagesOf(workload).map((image) => h("span", { class: "mono" }, image)))],
+    owner && ["Belongs to", objectLink(owner.kind, metadata.namespace, owner.name)],
+    ["Age", age(metadata.creationTimestamp)],
+  ]);
+}
+
+const progress = (count, wanted, more = "") =>
+  meter(wanted && count / wanted, `${count} of ${wanted}${more}`, count < wanted ? "busy" : "ok");
+
+function replicaFacts(workload) {
+  const { wanted, existing, updated, available } = countsOf(workload);
+  const old = existing > updated ? `, and ${existing - updated} old` : "";
+  const strategy = (workload.spec.strategy ?? workload.spec.updateStrategy)?.type;
+  return [
+    strategy && ["Up to date", progress(updated, wanted, old)],
+    ["Available", progress(available, wanted)],
+    strategy && ["Strategy", strategy],
+  ];
+}
+
+const jobFacts = ({ spec, status = {} }) => [
+  ["Succeeded", progress(status.succeeded ?? 0, spec.completions ?? 1)],
+  ["Pods", `${status.active ?? 0} active, ${status.failed ?? 0} failed`],
+];
+
+function cronJobFacts({ spec, status = {} }) {
+  const ago = (time) => (time ? [age(time), " ago"] : "never");
+  return [
+    ["Schedule", [h("span", { class: "mono" }, spec.schedule), ` in ${spec.timeZone ?? "UTC"}`]],
+    ["Last run", ago(status.lastScheduleTime)],
+    ["Last success", ago(status.lastSuccessfulTime)],
+  ];
+}
+
+async function podsOf(page, workload) {
+  const { namespace } = workload.metadata;
+  const listPath = `${path("Pod", namespace)}?labelSelector=${encodeURIComponent(selectorOf(workload))}`;
+  return section("Pods", await listOrReason(page, listPath, podTable(namespace, { filter: false })));
+}
+
+async function jobsOf(page, { metadata: { namespace, uid } }) {
+  const columns = [...nameColumns(namespace), stateColumn(workloadState), ageColumn];
+  const list = table({ label: "Jobs", columns, filter: false, empty: "It has no Jobs now." });
+  const own = (jobs) => jobs.filter((job) => controllerOf(job)?.uid === uid);
+  return section("Jobs", await listOrReason(page, path("Job", namespace), list, own));
+}
+
+function revisionList(page, workload) {
+  const buttons = ({ number, isCurrent }) =>
+    isCurrent
+      ? h("span", { class: "badge" }, "current")
+      : h("div", { class: "row buttons" }, differenceButton(workload, number), rollBackButton(workload, number));
+  const list = table({
+    label: "Revisions",
+    filter: false,
+    key: (row) => row.number,
+    empty: "It has no revisions yet.",
+    columns: [
+      textColumn("Revision", (row) => String(row.number), { sort: (row) => row.number }),
+      {
+        title: "Images",
+        cell: (row) => [
+          lines(row.images.map((image) => h("span", { class: "mono" }, image))),
+          row.changeCause && muted(row.changeCause),
+        ],
+      },
+      { title: "Author", cell: (row) => row.author || muted("unknown") },
+      { title: "Health", cell: (row) => status(row.healthySeconds ? "ok" : "idle", healthText(row)) },
+      { title: "Age", cell: (row) => age(row.since), sort: (row) => -Date.parse(row.since) },
+      { title: "", cell: buttons },
+    ],
+  });
+  const refusal = h("div");
+  let rows = new Map(); // a row that stays the same object is not redrawn, so its buttons stay under the pointer
+  let newest = 0;
+  async function refresh() {
+    const turn = ++newest;
+    try {
+      const { revisions } = await api.get(revisionsPath(workload), { signal: page.signal });
+      if (turn !== newest) return;
+      revisions.sort((a, b) => b.number - a.number);
+      rows = new Map(revisions.map((row) => [JSON.stringify(row), rows.get(JSON.stringify(row)) ?? row]));
+      list.show([...rows.values()]);
+      fill(refusal);
+    } catch (error) {
+      if (!page.signal.aborted) fill(refusal, failure(error));
+    }
+  }
+  return { element: h("div", { class: "stack" }, refusal, list), refresh };
+}

@@ -1,0 +1,198 @@
+"""The pages of workloads and pods, on a real Deployment that rolls out, gets stuck and is rolled back."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from orchestr8.api.well_known import CHANGE_CAUSE
+from tests.cluster import manifests
+from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.dashboard.workload_pages import (
+    WRITERS,
+    button,
+    check_commands,
+    expect_refused,
+    fact,
+    open_tab,
+    row,
+    submit,
+)
+from tests.cluster.lab.registry import BUSYBOX, REGISTRY
+
+MISSING = f"{REGISTRY}/missing:2"
+PAGE = "workloads/shop/deployment/rolling"
+
+
+def _template(shop):
+    return shop.get("Deployment", "rolling")["spec"]["template"]
+
+
+def _set_missing_image(people, shop, who):
+    change = {
+        "metadata": {"annotations": {CHANGE_CAUSE: HOSTILE}},
+        "spec": {"template": {"spec": {"containers": [manifests.container(image=MISSING)]}}},
+    }
+    people[who].request("PATCH", shop.path("Deployment", "rolling"), change, media_type="application/merge-patch+json")
+
+
+def test_everybody_follows_a_rollout_and_who_may_restarts_scales_and_rolls_back(cluster, shop, people, visit):
+    shop.create(manifests.deployment("rolling", replicas=1, containers=[manifests.container()]))
+    viewer = visit("viewer", PAGE)
+    expect(fact(viewer, "State")).to_have_text("Ready")
+    expect(row(viewer, "Revisions", "current")).to_contain_text("healthy for")
+
+    for number, who in enumerate(WRITERS, 2):
+        _set_missing_image(people, shop, who)
+        expect(fact(viewer, "State")).to_have_text("Rolling out")
+        expect(row(viewer, "Revisions", "current")).to_contain_text(re.compile(f"{MISSING}.*{who}never healthy"))
+        tab = visit(who, PAGE)
+        if who == "member":
+            _look_at_the_stuck_rollout(cluster, tab, viewer)
+        button(tab.page.locator(".page-head"), "Scale").click()
+        tab.page.get_by_label("Replicas").fill(str(number))
+        submit(tab, "Scale")
+        expect(fact(viewer, "Available")).to_contain_text(f"of {number}")
+        button(tab.page.locator(".page-head"), "Roll back").click()
+        expect(tab.page.get_by_role("dialog").locator(".added")).to_contain_text([BUSYBOX])
+        submit(tab, "Roll back")
+        assert _template(shop)["spec"]["containers"][0]["image"] == BUSYBOX
+        expect(fact(viewer, "State")).to_have_text("Ready")
+
+        tab.go("workloads?namespace=shop")
+        expect(row(tab, "Workloads", "rolling")).to_contain_text(BUSYBOX.rpartition("/")[2])
+        check_commands(tab, "workloads?namespace=shop")
+        before = _template(shop)
+        button(row(tab, "Workloads", "rolling"), "Restart").click()
+        submit(tab, "Restart")
+        assert _template(shop)["metadata"] != before["metadata"]
+        button(tab.page, "Create").click()
+        expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile("kind: Deployment"))
+        tab.page.close()
+        expect(row(viewer, "Revisions", "current")).to_contain_text(re.compile(f"{who}healthy for"))
+
+    viewer.go("workloads?namespace=shop")
+    expect_refused(viewer, button(viewer.page, "Create"), "create deployments")
+    expect_refused(viewer, button(row(viewer, "Workloads", "rolling"), "Roll back"), "patch deployments")
+    viewer.check_accessibility()
+    viewer.screenshot("workloads")
+    shop.delete("Deployment", "rolling")
+    expect(row(viewer, "Workloads", "rolling")).to_have_count(0)
+
+
+def _look_at_the_stuck_rollout(cluster, tab, viewer):
+    expect(row(tab, "Pods", re.compile("ErrImagePull|ImagePullBackOff"))).to_be_visible()
+    expect(row(tab, "Revisions", "current")).to_contain_text(HOSTILE_SHOWN)
+    expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
+    expect(tab.page.locator("ol.timeline")).to_contain_text("member")
+    check_commands(tab, PAGE)
+    tab.check_accessibility()
+    tab.screenshot("workload")
+    button(tab.page, "Edit").click()
+    expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile(MISSING))
+    tab.page.keyboard.press("Escape")
+
+    listed = cluster.cli("rollback", "deploy/rolling", "-n", "shop", "--dry-run").splitlines()
+    assert re.match(rf"\d+ \(now\) +never +{MISSING} +member ", listed[1]), listed
+    assert re.match(rf"\d+ +\d+s +{BUSYBOX} +admin ", listed[2]), listed
+
+    head = viewer.page.locator(".page-head")
+    for name, right in (("Restart", "patch"), ("Roll back", "patch"), ("Scale", "patch"), ("Edit", "update")):
+        expect_refused(viewer, button(head, name), f"{right} deployments")
+    button(viewer.page, "Difference").first.click()
+    expect(viewer.page.get_by_role("dialog").locator(".removed")).to_contain_text([MISSING])
+    button(viewer.page, "Close").click()
+
+
+def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(shop, visit):
+    paused = manifests.deployment("paused", replicas=0)
+    paused["spec"]["paused"] = True
+    job = {"template": {"spec": {"restartPolicy": "Never", "containers": [manifests.container("true")]}}}
+    nightly = {"schedule": "0 3 * * *", "suspend": True, "jobTemplate": {"spec": job}}
+    others = {"CronJob": nightly, "Job": {**job, "suspend": True}}
+    shop.create(
+        paused,
+        manifests.stateful_set("paused", replicas=0),
+        *({"kind": kind, "metadata": {"name": "paused"}, "spec": spec} for kind, spec in others.items()),
+    )
+    tab = visit("member", "workloads")
+    expect(row(tab, "Workloads", "paused")).to_have_count(4)
+    for kind, word in (("cronjob", "Suspended"), ("job", "Suspended"), ("statefulset", "Stopped")):
+        tab.go(f"workloads/shop/{kind}/paused")
+        expect(fact(tab, "State")).to_have_text(word)
+        check_commands(tab, f"workloads/shop/{kind}/paused")
+    button(tab.page, "Roll back").click()
+    expect(tab.page.get_by_role("status")).to_contain_text("no earlier revision")
+    tab.go("workloads/shop/deployment/paused")
+    button(tab.page, "Roll back").click()
+    expect(tab.page.get_by_role("status")).to_contain_text("Resume it first")
+    button(tab.page, "Resume").click()
+    expect(fact(tab, "State")).to_have_text("Stopped")
+    shop.delete("Deployment", "paused")
+    expect(tab.page.locator("main")).to_contain_text("There is no Deployment paused")
+    tab.go("workloads/default/deployment/web")
+    expect(tab.page.locator("main")).to_contain_text("cannot list")
+
+
+@pytest.mark.parametrize("who", WRITERS)
+def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
+    name = f"looked-at-by-{who}"
+    pod = manifests.pod(name, manifests.container(f"echo first words; {manifests.FOR_EVER}"))
+    pod["metadata"]["annotations"] = {"note": HOSTILE}
+    shop.create(pod)
+    tab = visit(who, "pod?namespace=shop")
+    check_commands(tab, "pod?namespace=shop")
+    tab.page.get_by_role("link", name=name).click()
+    expect(fact(tab, "State")).to_have_text("Running")
+    expect(fact(tab, "Annotations")).to_have_text(f"note={HOSTILE_SHOWN}")
+    if who == "admin":
+        tab.check_accessibility()
+        tab.screenshot("pod")
+
+    button(open_tab(tab, "Terminal"), "Open shell").click()
+    shell = tab.page.frame_locator("iframe")
+    expect(shell.get_by_role("status")).to_have_text("Connected")
+    tab.page.keyboard.type("printf '\\033[31m%s\\033[0m\\n' $((6*7))red; stty size\n")
+    expect(shell.get_by_text("42red")).to_have_css("color", re.compile(r"rgb\(2\d\d, \d\d?, \d\d?\)"))
+    expect(shell.locator(".xterm-rows")).to_contain_text(re.compile(r"42red\s*[1-9]\d 1\d\d"))
+    check_commands(tab, f"pod/shop/{name}")
+    tab.page.keyboard.press("Shift+Tab")
+    expect(shell.get_by_label("Terminal input")).not_to_be_focused()
+    if who == "admin":
+        tab.screenshot("terminal")
+
+    expect(open_tab(tab, "Logs")).to_contain_text("first words")
+    expect(open_tab(tab, "Events")).to_contain_text("Started")
+    expect(open_tab(tab, "Timeline")).to_contain_text("admin")
+    expect(open_tab(tab, "YAML")).to_contain_text("phase: Running")
+    open_tab(tab, "Terminal")
+    expect(shell.get_by_text("42red")).to_be_visible()  # the same shell
+    shell.get_by_label("Terminal input").press_sequentially("exit\n")
+    expect(shell.get_by_role("status")).to_have_text("The shell has ended.")
+
+    button(tab.page, "Edit").click()
+    expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile("kind: Pod"))
+    tab.page.keyboard.press("Escape")
+    button(tab.page, "Delete").click()
+    submit(tab, "Delete")
+    expect(tab.page.locator("main")).to_contain_text(f"There is no Pod {name}")
+
+
+def test_why_a_pod_waits_is_a_table_that_names_nodes_only_for_those_who_may_list_them(shop, visit):
+    shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
+    viewer = visit("viewer", "pod/shop/waiting")
+    expect(viewer.page.locator(".problem")).to_contain_text("no node takes it")
+    expect_refused(viewer, button(viewer.page, "Delete"), "delete pods")
+    expect_refused(viewer, button(open_tab(viewer, "Terminal"), "Open shell"), "create pods/exec")
+    expect(open_tab(viewer, "Why")).to_contain_text("orchestr8 label node w1 disk=gold")
+    expect(row(viewer, "Nodes and filters", "w1")).to_contain_text("no label disk")
+    check_commands(viewer, "pod/shop/waiting")
+    viewer.check_accessibility()
+    viewer.screenshot("why")
+
+    member = visit("member", "pod/shop/waiting?tab=why")
+    expect(row(member, "Nodes and filters", "(node 1)")).to_contain_text("didn't match")
+    expect(member.page.locator("main")).not_to_contain_text("w1")
+    shop.delete("Pod", "waiting")

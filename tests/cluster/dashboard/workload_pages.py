@@ -1,0 +1,51 @@
+"""Find the parts of the pages of workloads, pods, network and storage as their reader does."""
+
+from __future__ import annotations
+
+import re
+
+from playwright.sync_api import expect
+
+from tests.unit.cli.test_pages import page_of, parsed
+
+WRITERS = ("admin", "member")
+
+
+def button(inside, name):
+    return inside.get_by_role("button", name=name, exact=True)
+
+
+def row(tab, table, text):
+    return tab.page.get_by_role("table", name=table, exact=True).get_by_role("row").filter(has_text=text)
+
+
+def fact(tab, label):
+    return tab.page.locator(f"dt:text-is('{label}') + dd")
+
+
+def open_tab(tab, name):
+    tab.page.get_by_role("tab", name=name).click()
+    return tab.page.get_by_role("tabpanel")
+
+
+def submit(tab, name):
+    """Accept the open dialog, after the command in it was checked."""
+    dialog = tab.page.get_by_role("dialog")
+    parsed(dialog.locator(".command code").inner_text())
+    button(dialog, name).click()
+    expect(dialog).to_have_count(0)
+
+
+def expect_refused(tab, control, right):
+    expect(control).to_be_disabled()
+    control.click(force=True)
+    expect(tab.page.get_by_role("status")).to_contain_text(re.compile(f"right to {right}"))
+    expect(tab.page.get_by_role("dialog")).to_have_count(0)
+
+
+def check_commands(tab, page):
+    """Parse each command that is shown with the real command line. That of the page must lead back to the page."""
+    for text in tab.page.locator(".command code").all_inner_texts():
+        if text.startswith("orchestr8 "):
+            parsed(text)
+    assert page_of(tab.page.locator(".page-command code").inner_text()) == page
