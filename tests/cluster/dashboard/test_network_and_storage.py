@@ -82,7 +82,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
 
     open_tab(tab, "Who may talk to whom").get_by_label("Pod", exact=True).select_option("shop/till")
     expect(row(tab, "Who may connect to it", "shop/cashier")).to_contain_text("TCP 8080")
-    expect(row(tab, "To whom it may connect", "shop/cashier")).to_contain_text("closed by the receiver's policies")
+    expect(row(tab, "To whom it may connect", "shop/cashier")).to_contain_text("closed by the receiver")
     expect(tab.page.get_by_text("Only namespaces whose")).to_have_count(int(who == "member"))
     check_commands(tab, "network?namespace=shop")
     look("reach")

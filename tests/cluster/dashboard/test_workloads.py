@@ -86,7 +86,7 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     expect(row(tab, "Pods", re.compile("ErrImagePull|ImagePullBackOff"))).to_be_visible()
     expect(row(tab, "Revisions", "current")).to_contain_text(HOSTILE_SHOWN)
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
-    expect(tab.page.locator("ol.timeline")).to_contain_text("member")
+    expect(tab.page.locator("ol.timeline").first).to_contain_text("member")
     check_commands(tab, PAGE)
     tab.check_accessibility()
     tab.screenshot("workload")
@@ -96,7 +96,7 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
 
     listed = cluster.cli("rollback", "deploy/rolling", "-n", "shop", "--dry-run").splitlines()
     assert re.match(rf"\d+ \(now\) +never +{MISSING} +member ", listed[1]), listed
-    assert re.match(rf"\d+ +\d+s +{BUSYBOX} +admin ", listed[2]), listed
+    assert re.match(rf"\d+ +\d+s +{BUSYBOX} +kubernetes-admin ", listed[2]), listed
 
     head = viewer.page.locator(".page-head")
     for name, right in (("Restart", "patch"), ("Roll back", "patch"), ("Scale", "patch"), ("Edit", "update")):
@@ -132,6 +132,9 @@ def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(s
     expect(fact(tab, "State")).to_have_text("Stopped")
     shop.delete("Deployment", "paused")
     expect(tab.page.locator("main")).to_contain_text("There is no Deployment paused")
+    shop.create(manifests.deployment("paused", replicas=0))
+    expect(row(tab, "Revisions", "current")).to_be_visible()
+    expect(fact(tab, "State")).to_have_text("Stopped")
     tab.go("workloads/default/deployment/web")
     expect(tab.page.locator("main")).to_contain_text("cannot list")
 

@@ -19,6 +19,7 @@ from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.reach import reach_of
 from orchestr8.master.scheduler import explain
+from orchestr8.problems import problem_json
 
 
 async def why(deps: ApiDeps, call: Call) -> Response:
@@ -39,7 +40,8 @@ async def why(deps: ApiDeps, call: Call) -> Response:
         explanation = explain.without_others(explanation, pod.spec.node_name)
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
-    return Response(body=msgspec.json.encode({"text": text, "explanation": explanation, "problem": problem}))
+    shown = problem_json(problem.id, problem) if problem is not None else None
+    return Response(body=msgspec.json.encode({"text": text, "explanation": explanation, "problem": shown}))
 
 
 async def reach(deps: ApiDeps, call: Call) -> Response:

@@ -1,4 +1,4 @@
-// Draw the columns and sections that the pages of workloads, pods, network and storage have in common.
+// Draws the columns and sections that the pages of workloads, pods, network and storage have in common.
 import {
   action,
   age,
@@ -16,10 +16,10 @@ import {
 } from "./lib/ui.js";
 import { podState, restartsOf } from "./workload_state.js";
 
-/** Return the option that gives a command the page's namespace. */
+/** Returns the option that gives a command the page's namespace. */
 export const scopeOption = (namespace) => (namespace ? `-n ${quote(namespace)}` : "-A");
 
-/** Return the words that name an object in a command. */
+/** Returns the words that name an object in a command. */
 export const named = ({ kind, metadata }) =>
   `${kind.toLowerCase()}/${quote(metadata.name)} ${scopeOption(metadata.namespace)}`;
 
@@ -36,7 +36,7 @@ export function stateColumn(stateOf) {
   return { title: "State", cell, text: (object) => stateOf(object).word };
 }
 
-/** Return the column of names, and that of namespaces unless the list is of one. */
+/** Returns the column of names, and that of namespaces unless the list is of one. */
 export function nameColumns(
   namespace,
   cell = ({ kind, metadata }) => objectLink(kind, metadata.namespace, metadata.name),
@@ -78,7 +78,7 @@ export function labelFacts({ metadata }) {
   ]);
 }
 
-/** Return an element with the problems whose subject `matches`, which is empty while there are none. */
+/** Returns an element with the problems whose subject `matches`, which is empty while there are none. */
 export async function problemsOf(page, matches) {
   const box = h("div");
   await page.problems(({ problems }) => {
@@ -88,7 +88,7 @@ export async function problemsOf(page, matches) {
   return box;
 }
 
-/** Keep `list` filled from a path that the user may lack the right for, and return it, or the reason in its place. */
+/** Keeps `list` filled from a path that the user may lack the right for, and return it, or the reason in its place. */
 export async function listOrReason(page, listPath, list, rowsOf = (items) => items) {
   const box = h("div", list);
   const draw = (items, error) => {
@@ -117,3 +117,6 @@ export function goneNotice(kind, namespace, name) {
     " tells what became of it.",
   );
 }
+
+/** Lets the frame draw the present page from its beginning. */
+export const drawAnew = () => dispatchEvent(new Event("hashchange"));

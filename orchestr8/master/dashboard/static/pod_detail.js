@@ -1,4 +1,4 @@
-// Show one pod: its state, why it is where it is, logs, a terminal, events, timeline and YAML.
+// Shows one pod: its state, why it is where it is, logs, a terminal, events, timeline and YAML.
 import {
   action,
   age,
@@ -16,7 +16,7 @@ import {
 } from "./lib/ui.js";
 import { path, problemList, quote, section, status, table, tabs } from "./lib/ui.js";
 import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
-import { stateColumn, textColumn } from "./object_parts.js";
+import { drawAnew, stateColumn, textColumn } from "./object_parts.js";
 import { controllerOf, endReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too
@@ -35,6 +35,7 @@ export default async function (page) {
   let pod;
   let exists;
   await page.liveObject("Pod", namespace, name, (object) => {
+    if (object && !pod && exists === false) return drawAnew();
     exists = Boolean(object);
     pod = object ?? pod;
     fill(gone, !exists && goneNotice("Pod", namespace, name));
@@ -111,7 +112,7 @@ const amounts = ({ resources: { requests = {}, limits = {} } = {} }) =>
     ),
   );
 
-/** Return a link to the workload that people know the pod by: the Deployment, not its ReplicaSet. */
+/** Returns a link to the workload that people know the pod by: the Deployment, not its ReplicaSet. */
 function ownerLink(pod) {
   const owner = controllerOf(pod);
   if (!owner) return muted("nothing");
@@ -139,13 +140,13 @@ function podFacts(pod, exists) {
 const whyPath = ({ namespace, name }) =>
   `/orchestr8/v1/why/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
 
-/** Return an element, and the function that fills it from a path. Of answers that overtake each other the newest counts. */
+/** Returns an element, and the function that fills it from a path. Of answers that overtake each other the newest counts. */
 function fetched(page, apiPath, draw) {
   const box = h("div", { class: "stack" });
   let newest = 0;
   async function refresh() {
     const turn = ++newest;
-    const content = await api.get(apiPath, { signal: page.signal }).then(draw, failure);
+    const content = await api.get(apiPath, { signal: page.signal }).then(draw).catch(failure);
     if (turn === newest && !page.signal.aborted) fill(box, content);
   }
   return [box, refresh];
@@ -186,10 +187,9 @@ async function overviewTab(view) {
     "div",
     { class: "stack" },
     problem,
-    section("State", summary),
+    h("div", { class: "grid" }, section("Pod", summary), section("Labels and annotations", labels)),
     section("Containers", containers),
-    section("Labels and annotations", labels),
-    section("Use in 24 hours", podUsage({ namespace, name, signal: page.signal })),
+    section("Use", podUsage({ namespace, name, signal: page.signal })),
   );
 }
 
@@ -295,7 +295,7 @@ function eventsTab({ page, namespace, name }) {
 
 async function timelineTab({ page, namespace, name }) {
   const { timeline } = await import("./timeline.js");
-  return timeline({ resource: "pods", namespace, name }, page.signal);
+  return timeline({ resource: "pod", namespace, name }, page);
 }
 
 async function yamlTab(view) {

@@ -20,7 +20,9 @@ export function stateOf({ status = {} }, isNodeSilent) {
   if (status.phase === "Failed") return "failing";
   if (isNodeSilent) return "unknown";
   if (status.conditions?.some((each) => each.type === "Ready" && each.status === "True")) return "ready";
-  const reasons = [status.initContainerStatuses ?? [], status.containerStatuses ?? []].flat().map(({ state }) => state?.waiting?.reason);
+  const reasons = [status.initContainerStatuses ?? [], status.containerStatuses ?? []]
+    .flat()
+    .map(({ state }) => state?.waiting?.reason);
   return reasons.some((reason) => reason && !STARTING.includes(reason)) ? "failing" : "waiting";
 }
 
@@ -37,9 +39,14 @@ export function podGrid(nodeNames, pods, silent) {
     byNode.get(name).push(pod);
   }
   if (!byNode.size) return empty("No pods.");
-  const legend = Object.keys(STATES).map((state) => h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state));
+  const legend = Object.keys(STATES).map((state) =>
+    h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state),
+  );
   const tiles = [...byNode].map(([name, own]) => tile(name, own, silent.has(name)));
-  return [h("ul", { class: "pod-grid" }, tiles), h("div", { class: "row legend muted", "aria-hidden": "true" }, legend)];
+  return [
+    h("ul", { class: "pod-grid" }, tiles),
+    h("div", { class: "row legend muted", "aria-hidden": "true" }, legend),
+  ];
 }
 
 function tile(node, pods, isSilent) {
@@ -58,13 +65,25 @@ function tile(node, pods, isSilent) {
     if (metadata) go(objectHref("pod", metadata.namespace, metadata.name));
   };
   const size = { width: COLUMNS * STEP, height: STEP * Math.max(1, Math.ceil(pods.length / COLUMNS)) };
-  const drawing = svg("svg", size, places.map(([state, indexes]) => cells(state, indexes)));
+  const drawing = svg(
+    "svg",
+    size,
+    places.map(([state, indexes]) => cells(state, indexes)),
+  );
   const picture = h("div", { class: "cells", "aria-hidden": "true", onpointermove, onclick }, drawing);
   const counts = places.map(([state, indexes]) => `${indexes.length} ${state}`).join(", ") || "no pods";
-  return h("li", h("strong", node ? objectLink("node", "", node) : "Without a node"), picture, h("span", { class: "muted" }, counts));
+  return h(
+    "li",
+    h("strong", node ? objectLink("node", "", node) : "Without a node"),
+    picture,
+    h("span", { class: "muted" }, counts),
+  );
 }
 
 function cells(state, indexes) {
   const [tone, shape] = STATES[state];
-  return svg("path", { class: `cell ${tone}`, d: indexes.map((index) => shape(2 + STEP * (index % COLUMNS), 2 + STEP * Math.floor(index / COLUMNS))).join("") });
+  return svg("path", {
+    class: `cell ${tone}`,
+    d: indexes.map((index) => shape(2 + STEP * (index % COLUMNS), 2 + STEP * Math.floor(index / COLUMNS))).join(""),
+  });
 }

@@ -1,4 +1,4 @@
-// Show who may talk to the pods of a workload and to whom they may talk. The master decides, as it does for nodes.
+// Shows who may talk to the pods of a workload and to whom they may talk. The master decides, as it does for nodes.
 import {
   api,
   command,
@@ -20,12 +20,12 @@ import { controllerOf, selectorOf } from "./workload_state.js";
 
 const REFRESH_SECONDS = 15; // for pods and policies of other namespaces, which this page does not follow
 const CLOSED_BY = {
-  egress: "closed by the sender's policies",
-  ingress: "closed by the receiver's policies",
-  "egress and ingress": "closed by the policies of both",
+  egress: "closed by the sender",
+  ingress: "closed by the receiver",
+  "egress and ingress": "closed by both",
 };
 
-/** Return one running pod of each owner: the others have the same labels, and so the same peers. */
+/** Returns one running pod of each owner: the others have the same labels, and so the same peers. */
 function representatives(pods) {
   const running = pods.filter(
     (pod) => pod.status?.phase === "Running" && !pod.spec.hostNetwork && !pod.metadata.deletionTimestamp,

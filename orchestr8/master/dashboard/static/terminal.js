@@ -1,4 +1,4 @@
-// Connect xterm.js to a shell in a container, by the protocol of `kubectl exec`.
+// Connects xterm.js to a shell in a container, by the protocol of `kubectl exec`.
 import { path } from "./lib/addresses.js";
 import { api } from "./lib/api.js";
 import { FitAddon } from "./vendor/xterm-addon-fit/addon-fit.js";

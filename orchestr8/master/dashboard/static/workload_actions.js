@@ -1,4 +1,4 @@
-// Restart, scale and roll back a workload, by the patches that kubectl sends.
+// Restarts, scales and rolls back a workload, by the patches that kubectl sends.
 // A workload needs only its kind, and namespace and name in its metadata.
 import { action, api, command, dialog, duration, field, fill, h, notice, now, path, say } from "./lib/ui.js";
 import { named } from "./object_parts.js";
@@ -80,7 +80,7 @@ async function scale(workload) {
   if (await dialog({ title: `Scale ${name}`, body, submit: "Scale", run })) say(`${name} is scaled to ${input.value}.`);
 }
 
-/** Return the button that offers the earlier revisions, `number` or else the newest healthy one first. */
+/** Returns the button that offers the earlier revisions, `number` or else the newest healthy one first. */
 export const rollBackButton = (workload, number) =>
   action("Roll back", { need: patchRight(workload), run: () => rollBack(workload, number) });
 

@@ -1,22 +1,7 @@
-// Show one workload: its roll-out, pods, revisions and timeline.
-import {
-  age,
-  api,
-  facts,
-  failure,
-  fill,
-  h,
-  href,
-  kindOf,
-  meter,
-  objectLink,
-  path,
-  section,
-  status,
-  table,
-} from "./lib/ui.js";
+// Shows one workload: its roll-out, pods, revisions and timeline.
+import { age, api, facts, failure, fill, h, href, meter, objectLink, path, section, status, table } from "./lib/ui.js";
 import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
-import { nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
+import { drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
 import { timeline } from "./timeline.js";
 import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
 import { rollBackButton, scaleButton } from "./workload_actions.js";
@@ -37,8 +22,10 @@ export default async function (page) {
   const summary = h("div", { class: "stack" });
   const labels = h("div");
   const revisions = rolls && revisionList(page, reference);
-  let workload;
+  let workload, drawnUid;
   await page.liveObject(kind, namespace, name, (object) => {
+    drawnUid ??= object?.metadata.uid ?? "";
+    if (object && object.metadata.uid !== drawnUid) return drawAnew(); // another one of this name, with other pods
     if (rolls && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
@@ -53,26 +40,25 @@ export default async function (page) {
     SCALABLE_KINDS.includes(kind) && scaleButton(reference),
     editButton(reference),
   );
-  const [problems, children] = await Promise.all([
+  const [problems, children, changes] = await Promise.all([
     problemsOf(
       page,
       (subject) => subject.kind === lowerKind && subject.namespace === namespace && subject.name === name,
     ),
     kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
+    timeline({ resource: lowerKind, namespace, name }, page).catch(failure),
     rolls && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
-  const resource = [kindOf(kind).plural, kindOf(kind).group].filter(Boolean).join(".");
   return [
     problems,
-    section(rolls ? "Roll-out" : "State", summary),
+    h("div", { class: "grid" }, section(rolls ? "Roll-out" : kind, summary), section("Labels and annotations", labels)),
     children,
     rolls && section("Revisions", revisions.element),
-    section("Labels and annotations", labels),
-    section("Timeline", timeline({ resource, namespace, name }, page.signal)),
+    section("Timeline", changes),
   ];
 }
 
-/** Return a text that changes whenever the list of revisions may have changed. */
+/** Returns a text that changes whenever the list of revisions may have changed. */
 const versionOf = (workload) => workload && `${workload.status?.observedGeneration} ${workloadState(workload).word}`;
 
 function summaryOf(workload) {

@@ -1,4 +1,4 @@
-// Say in a few words how a workload or a pod is, from the object alone.
+// Says in a few words how a workload or a pod is, from the object alone.
 
 export const ROLLING_KINDS = ["Deployment", "StatefulSet", "DaemonSet"];
 export const SCALABLE_KINDS = ["Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"];
@@ -23,7 +23,7 @@ export function imagesOf(workload) {
   return (template?.spec.containers ?? []).map((container) => container.image ?? "");
 }
 
-/** Return the workload's selector in the notation of a query. */
+/** Returns the workload's selector in the notation of a query. */
 export function selectorOf({ kind, spec }) {
   const labels = (kind === "ReplicationController" ? spec.selector : spec.selector?.matchLabels) ?? {};
   return [
@@ -32,7 +32,7 @@ export function selectorOf({ kind, spec }) {
   ].join(",");
 }
 
-/** Return how many pods are wanted, exist, are of the newest template, and are available. */
+/** Returns how many pods are wanted, exist, are of the newest template, and are available. */
 export function countsOf({ kind, spec, status = {} }) {
   if (kind === "DaemonSet") {
     return {
@@ -47,7 +47,7 @@ export function countsOf({ kind, spec, status = {} }) {
   return { wanted: spec.replicas ?? 1, existing, updated, available: status.availableReplicas ?? 0 };
 }
 
-/** Return tone, word and count of a workload. When it is "Ready", `kubectl rollout status` would end. */
+/** Returns tone, word and count of a workload. When it is "Ready", `kubectl rollout status` would end. */
 export function workloadState(workload) {
   const { kind, metadata, spec, status = {} } = workload;
   if (kind === "CronJob") {
@@ -75,7 +75,7 @@ function jobState(job) {
 
 export const endReason = (ended) => ended.reason || `ExitCode:${ended.exitCode}`;
 
-/** Return tone and word of a pod. What a silent node last said is not passed off as the present. */
+/** Returns tone and word of a pod. What a silent node last said is not passed off as the present. */
 export function podState(pod) {
   if (conditionOf(pod, "Ready")?.reason === "NodeNotReady") return { tone: "unknown", word: "Unknown" };
   const word = podReason(pod);

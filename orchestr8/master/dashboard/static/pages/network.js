@@ -1,4 +1,4 @@
-// Show Services with their endpoints, Ingresses with their certificates, and who may talk to whom.
+// Shows Services with their endpoints, Ingresses with their certificates, and who may talk to whom.
 import { api, duration, facts, fill, h, href, now, objectLink, path, section, status, table, tabs } from "../lib/ui.js";
 import {
   editButton,
@@ -33,7 +33,7 @@ export default async function (page) {
 const isOfNetwork = (page) => (subject) =>
   ["service", "ingress"].includes(subject.kind) && [subject.namespace, ""].includes(page.namespace);
 
-/** Return the endpoints of some slices. A pod with addresses of two families is in two slices, and counts once. */
+/** Returns the endpoints of some slices. A pod with addresses of two families is in two slices, and counts once. */
 function endpointsOf(slices) {
   const byTarget = new Map();
   for (const { endpoints, ports } of slices) {
@@ -46,7 +46,7 @@ function endpointsOf(slices) {
   return [...byTarget.values()];
 }
 
-/** Return tone and word of a Service. `endpoints` is null if the user may not read them. */
+/** Returns tone and word of a Service. `endpoints` is null if the user may not read them. */
 function serviceState({ spec, endpoints }) {
   if (spec.type === "ExternalName") return { tone: "idle", word: "Name only" };
   if (!endpoints) return { tone: "unknown", word: "Unknown" };
@@ -184,7 +184,7 @@ function routesOf({ metadata, spec }) {
   return lines(spec.defaultBackend ? [...routes, route("everything else", spec.defaultBackend)] : routes);
 }
 
-/** Return the state of a certificate. One that is in the last tenth of its life should have been renewed. */
+/** Returns the state of a certificate. One that is in the last tenth of its life should have been renewed. */
 function certificateState(dates) {
   if (dates === undefined) return status("unknown", "not read yet");
   if (!dates) return status("bad", "no certificate");

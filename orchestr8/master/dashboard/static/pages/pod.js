@@ -1,4 +1,4 @@
-// List the pods. With namespace and name in the address, show that one.
+// Lists the pods. With namespace and name in the address, shows that one.
 import { path } from "../lib/ui.js";
 import { podTable, scopeOption } from "../object_parts.js";
 

@@ -1,4 +1,4 @@
-// Show claims, volumes and storage classes: where the data lies, who uses it, and why a claim waits.
+// Shows claims, volumes and storage classes: where the data lies, who uses it, and why a claim waits.
 import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 import { ageColumn, editButton, keyOf, lines, listOrReason, muted, nameColumns, problemsOf } from "../object_parts.js";
 import { scopeOption, stateColumn, textColumn } from "../object_parts.js";
@@ -47,7 +47,7 @@ export default async function (page) {
   return [problems, section("Claims", claims), section("Volumes", volumes), section("Storage classes", classes)];
 }
 
-/** Return the keys of the claims that a pod uses, those that are made for it included. */
+/** Returns the keys of the claims that a pod uses, those that are made for it included. */
 const claimsOf = ({ metadata, spec }) =>
   (spec.volumes ?? [])
     .map((each) => (each.ephemeral ? `${metadata.name}-${each.name}` : each.persistentVolumeClaim?.claimName))
@@ -81,7 +81,7 @@ function whyItWaits({ metadata, status: { phase } = {}, users, lastWord }) {
   return unplaced ? `${lastWord ?? "It has no volume"}. Its pod has no node: ${unplaced.message}` : (lastWord ?? "");
 }
 
-/** Return where a volume's data lies: on which node or server, and in which folder. */
+/** Returns where a volume's data lies: on which node or server, and in which folder. */
 function placeOf({ spec }) {
   const terms = spec.nodeAffinity?.required?.nodeSelectorTerms ?? [];
   const nodes = terms
@@ -96,7 +96,7 @@ function placeOf({ spec }) {
   return { where, folder };
 }
 
-/** Return the place of a claim's data. Without the right to read volumes, only a pod that uses it tells. */
+/** Returns the place of a claim's data. Without the right to read volumes, only a pod that uses it tells. */
 function claimPlace({ metadata, spec, volume, users }) {
   if (volume) return placeOf(volume).where;
   if (!spec.volumeName) return muted("nowhere yet");

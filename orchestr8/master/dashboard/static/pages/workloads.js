@@ -1,4 +1,4 @@
-// List the workloads of all kinds. With namespace, kind and name in the address, show that one.
+// Lists the workloads of all kinds. With namespace, kind and name in the address, shows that one.
 import { action, fill, h, notice, path, table } from "../lib/ui.js";
 import { ageColumn, keyOf, lines, nameColumns, scopeOption, stateColumn, textColumn } from "../object_parts.js";
 import { restartButton, rollBackButton } from "../workload_actions.js";
@@ -21,7 +21,7 @@ spec:
           image: docker.io/library/nginx:stable
 `;
 
-/** Return the image without its registry and folders, which are alike in most rows. */
+/** Returns the image without its registry and folders, which are alike in most rows. */
 const imageTag = (image) =>
   h(
     "span",
@@ -32,7 +32,7 @@ const imageTag = (image) =>
       .replace(/(@\w+:\w{12})\w+/, "$1"),
   );
 
-/** Tell whether a workload is a part of another one, as the ReplicaSets of a Deployment are. */
+/** Tells whether a workload is a part of another one, as the ReplicaSets of a Deployment are. */
 const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
 
 const buttons = (workload) =>
