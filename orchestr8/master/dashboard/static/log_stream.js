@@ -31,14 +31,20 @@ export async function followLogs(namespace, query, take, signal) {
 
 /** Resolves to the types of the events that came, when the socket has closed. */
 function readSocket(address, take, signal) {
-  const socket = api.socket(address, [PROTOCOL]), decoder = new TextDecoder(), seen = new Set();
+  const socket = api.socket(address, [PROTOCOL]),
+    decoder = new TextDecoder(),
+    seen = new Set();
   const close = () => socket.close();
   signal.addEventListener("abort", close);
   socket.binaryType = "arraybuffer";
   socket.onmessage = ({ data }) => {
     if (signal.aborted) return;
     if (!seen.size) take({ type: "begin" });
-    for (const event of decoder.decode(data).trimEnd().split("\n").map((line) => JSON.parse(line))) {
+    for (const event of decoder
+      .decode(data)
+      .trimEnd()
+      .split("\n")
+      .map((line) => JSON.parse(line))) {
       seen.add(event.type);
       take(event);
     }

@@ -9,7 +9,13 @@ const LINE_CHARS = 10_000;
 const NOTES = 5;
 const PAINT_MS = 250;
 const TYPING_MS = 300;
-const LEVELS = { "": "Any", debug: "Debug and above", info: "Info and above", warn: "Warnings, errors", error: "Errors" };
+const LEVELS = {
+  "": "Any",
+  debug: "Debug and above",
+  info: "Info and above",
+  warn: "Warnings, errors",
+  error: "Errors",
+};
 const SINCE = { "": "Any time", 300: "5 minutes", 3600: "1 hour", 21600: "6 hours", 86400: "24 hours" };
 const STATES = {
   reading: ["busy", "reading"],
@@ -52,7 +58,12 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
     reading?.abort();
     reading = new AbortController();
     lines.take({ type: "begin" });
-    followLogs(namespace, { ...query, tailShared: LINES }, (event) => lines.take(event), AbortSignal.any([signal, reading.signal]));
+    followLogs(
+      namespace,
+      { ...query, tailShared: LINES },
+      (event) => lines.take(event),
+      AbortSignal.any([signal, reading.signal]),
+    );
     changed?.(filters);
   }
 
@@ -71,7 +82,10 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
 }
 
 /** Returns the command line that prints the same. */
-export function logsCommand({ namespace, pod, workload, selector }, { match, level, since, container, previous, deleted }) {
+export function logsCommand(
+  { namespace, pod, workload, selector },
+  { match, level, since, container, previous, deleted },
+) {
   const what = pod || workload ? quote(pod ?? workload) : `-l ${quote(selector ?? "")}`;
   const options = [
     container ? `-c ${quote(container)}` : "--all-containers",
@@ -86,12 +100,28 @@ export function logsCommand({ namespace, pod, workload, selector }, { match, lev
 
 /** Keeps the last lines, and draws what has come at most four times a second. */
 class Lines {
-  box = h("div", { class: "log merged", role: "log", "aria-live": "off", "aria-label": "Lines of the log", tabindex: 0 });
+  box = h("div", {
+    class: "log merged",
+    role: "log",
+    "aria-live": "off",
+    "aria-label": "Lines of the log",
+    tabindex: 0,
+  });
   state = h("span");
   count = h("span", { class: "muted" });
-  newest = h("button", { type: "button", hidden: true, onclick: () => this.box.scrollTo(0, this.box.scrollHeight) }, "Go to the newest");
+  newest = h(
+    "button",
+    { type: "button", hidden: true, onclick: () => this.box.scrollTo(0, this.box.scrollHeight) },
+    "Go to the newest",
+  );
   messages = h("div", { class: "stack" });
-  element = h("div", { class: "stack" }, this.box, h("div", { class: "row log-state" }, this.state, this.count, this.newest), this.messages);
+  element = h(
+    "div",
+    { class: "stack" },
+    this.box,
+    h("div", { class: "row log-state" }, this.state, this.count, this.newest),
+    this.messages,
+  );
   timer = null;
 
   constructor(columns, signal) {
@@ -105,7 +135,14 @@ class Lines {
 
   take(event) {
     if (event.type === "begin") {
-      Object.assign(this, { name: "reading", waiting: [], shown: 0, notes: new Map(), sources: new Map(), error: null });
+      Object.assign(this, {
+        name: "reading",
+        waiting: [],
+        shown: 0,
+        notes: new Map(),
+        sources: new Map(),
+        error: null,
+      });
     } else if (event.type === "line") {
       if (this.waiting.push(event) >= 2 * LINES) this.waiting.splice(0, LINES);
     } else if (event.type === "source") {
@@ -133,23 +170,32 @@ class Lines {
   }
 
   paintLines() {
-    const { box, shown } = this, added = this.waiting.splice(0).slice(-LINES), follows = this.newest.hidden || !shown;
+    const { box, shown } = this,
+      added = this.waiting.splice(0).slice(-LINES),
+      follows = this.newest.hidden || !shown;
     if (!shown) box.replaceChildren();
     for (let surplus = shown + added.length - LINES; surplus > 0; surplus--) box.firstChild.remove();
     box.append(...added.map((line) => this.row(line)));
     this.shown = Math.min(LINES, shown + added.length);
-    if (!this.shown) box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No line." : "No container has a log."));
+    if (!this.shown)
+      box.append(this.error ? failure(this.error) : empty(this.sources.size ? "No line." : "No container has a log."));
     if (follows) box.scrollTo(0, box.scrollHeight);
     const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
-    fill(this.count, `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} of ${counted(this.sources.size, "container")}`);
+    fill(
+      this.count,
+      `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} of ${counted(this.sources.size, "container")}`,
+    );
     if (this.error && this.shown) this.notes.set("", { code: "Error", message: this.error.message });
   }
 
   row({ time, pod, container, level, text }) {
-    const date = new Date(time), { showsPod, showsContainer } = this.columns;
+    const date = new Date(time),
+      { showsPod, showsContainer } = this.columns;
     const isDeleted = this.sources.get(`${pod}/${container}`)?.deleted;
-    const name = [showsPod && pod, showsContainer && container].filter(Boolean).join("/") + (isDeleted ? " (deleted)" : "");
-    const cut = text.length > LINE_CHARS && h("i", { class: "muted" }, ` … ${text.length - LINE_CHARS} more characters`);
+    const name =
+      [showsPod && pod, showsContainer && container].filter(Boolean).join("/") + (isDeleted ? " (deleted)" : "");
+    const cut =
+      text.length > LINE_CHARS && h("i", { class: "muted" }, ` … ${text.length - LINE_CHARS} more characters`);
     return h(
       "div",
       { class: level || null },

@@ -1,6 +1,8 @@
 // Drains a node from the browser by the rules of `orchestr8 drain --ignore-daemonsets` (cli/evictions.py).
 
 import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "./lib/ui.js";
+import { whatIf } from "./outcome.js";
+import { controllerOf } from "./workload_state.js";
 
 const ASK_AGAIN_MS = 5_000;
 const NAMED = 8;
@@ -18,12 +20,20 @@ export async function confirmDrain(node) {
   const { items } = await api.get(podsOn(node));
   const leaving = items.filter((pod) => !stays(pod));
   const risks = Object.entries(RISKS).flatMap(([name, [label, loss]]) => {
-    const pods = leaving.filter((pod) => risksOf(pod).includes(name)), input = h("input", { type: "checkbox" });
+    const pods = leaving.filter((pod) => risksOf(pod).includes(name)),
+      input = h("input", { type: "checkbox" });
     return pods.length ? [{ input, label, element: field(label, input, `${loss}: ${names(pods)}`) }] : [];
   });
+  const forecast = await whatIf({ action: "drain", nodes: [node] }).then(
+    ({ summary }) => `${summary}. `,
+    () => "",
+  ); // a drain needs none
   const body = [
-    h("p", `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets and of the node's own files stay.`),
-    h("p", h("a", { href: href("whatif", { drain: node }) }, "What if: see where each pod would go")),
+    h(
+      "p",
+      `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets and of the node's own files stay.`,
+    ),
+    h("p", forecast, h("a", { href: href("whatif", { drain: node }) }, "What if: see where each pod would go")),
     risks.map(({ element }) => element),
   ];
   const run = async () => {
@@ -51,7 +61,9 @@ export class Drain {
 
   constructor(chosen, signal) {
     this.total = chosen.length;
-    this.left = new Map(chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "asking" }]));
+    this.left = new Map(
+      chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "asking" }]),
+    );
     this.signal = AbortSignal.any([signal, this.stopped.signal]);
     for (const each of this.left.values()) this.evict(each);
     this.draw();
@@ -74,8 +86,14 @@ export class Drain {
 
   async evict(each) {
     const { namespace, name, uid } = each.pod.metadata;
-    const eviction = { apiVersion: "policy/v1", kind: "Eviction", metadata: { namespace, name }, deleteOptions: { preconditions: { uid } } };
-    if (!each.isAllowed) return Object.assign(each, { tone: "warn", why: "came meanwhile, and would be lost: drain again" });
+    const eviction = {
+      apiVersion: "policy/v1",
+      kind: "Eviction",
+      metadata: { namespace, name },
+      deleteOptions: { preconditions: { uid } },
+    };
+    if (!each.isAllowed)
+      return Object.assign(each, { tone: "warn", why: "came meanwhile, and would be lost: drain again" });
     while (!this.signal.aborted && this.left.has(uid)) {
       try {
         await api.post(path("pod", namespace, name, "eviction"), eviction, { signal: this.signal });
@@ -93,31 +111,55 @@ export class Drain {
   }
 
   draw() {
-    const gone = this.total - this.left.size, isStopped = this.signal.aborted;
-    if (!this.left.size) return void fill(this.content, notice("ok", `The node is drained: ${gone} of ${this.total} pods are gone. Uncordon it when it shall take pods again.`));
+    const gone = this.total - this.left.size,
+      isStopped = this.signal.aborted;
+    if (!this.left.size)
+      return void fill(
+        this.content,
+        notice(
+          "ok",
+          `The node is drained: ${gone} of ${this.total} pods are gone. Uncordon it when it shall take pods again.`,
+        ),
+      );
     const rows = [...this.left.values()].map(({ pod: { metadata }, tone, why }) => {
-      const kept = metadata.deletionTimestamp && metadata.finalizers && `ending, and kept by its finalizers: ${metadata.finalizers.join(", ")}`;
-      const state = isStopped && !metadata.deletionTimestamp ? status("idle", "stays") : status(kept ? "warn" : tone, kept || why);
-      return h("li", objectLink("pod", metadata.namespace, metadata.name, `${metadata.namespace}/${metadata.name}`), " ", state);
+      const kept =
+        metadata.deletionTimestamp &&
+        metadata.finalizers &&
+        `ending, and kept by its finalizers: ${metadata.finalizers.join(", ")}`;
+      const state =
+        isStopped && !metadata.deletionTimestamp ? status("idle", "stays") : status(kept ? "warn" : tone, kept || why);
+      return h(
+        "li",
+        objectLink("pod", metadata.namespace, metadata.name, `${metadata.namespace}/${metadata.name}`),
+        " ",
+        state,
+      );
     });
     const progress = meter(gone / this.total, `${gone} of ${this.total} pods gone`, "busy");
-    const note = h("span", { class: "muted" }, isStopped ? "Stopped. Drain again to go on." : "It goes on while this page is open.");
-    fill(this.content, h("div", { class: "row" }, progress, note), h("ul", { class: "draining" }, rows), !isStopped && this.button);
+    const note = h(
+      "span",
+      { class: "muted" },
+      isStopped ? "Stopped. Drain again to go on." : "It goes on while this page is open.",
+    );
+    fill(
+      this.content,
+      h("div", { class: "row" }, progress, note),
+      h("ul", { class: "draining" }, rows),
+      !isStopped && this.button,
+    );
   }
 }
 
 function stays({ metadata, status: { phase } = {} }) {
   if (metadata.annotations?.["kubernetes.io/config.mirror"]) return true;
-  return controllerOf(metadata)?.kind === "DaemonSet" && !hasFinished(phase);
+  return controllerOf({ metadata })?.kind === "DaemonSet" && !hasFinished(phase);
 }
 
 function risksOf({ metadata, spec, status: { phase } = {} }) {
   if (hasFinished(phase)) return [];
-  return [!controllerOf(metadata) && "alone", spec.volumes?.some((volume) => volume.emptyDir) && "data"].filter(Boolean);
-}
-
-function controllerOf(metadata) {
-  return metadata.ownerReferences?.find((owner) => owner.controller);
+  return [!controllerOf({ metadata }) && "alone", spec.volumes?.some((volume) => volume.emptyDir) && "data"].filter(
+    Boolean,
+  );
 }
 
 function hasFinished(phase) {

@@ -1,6 +1,7 @@
 // Draws each node's pods as cells. The cells of one state are one path, so 5,000 pods take a few hundred elements.
 
 import { empty, go, h, objectHref, objectLink, svg } from "./lib/ui.js";
+import { podState } from "./workload_state.js";
 
 const STEP = 16;
 const COLUMNS = 14;
@@ -12,22 +13,12 @@ const STATES = {
   ready: ["ok", (x, y) => `M${x + 1} ${y + 1}h10v10h-10z`],
   finished: ["idle", (x, y) => `M${x + 1} ${y + 6}h10`],
 };
-const STARTING = ["ContainerCreating", "PodInitializing"];
+const OF_TONE = { ok: "ready", warn: "waiting", busy: "waiting", bad: "failing", idle: "finished", unknown: "unknown" };
 
 /** Returns one of the names in STATES. What a silent node said last of its pods may no longer be true. */
-export function stateOf({ status = {} }, isNodeSilent) {
-  if (status.phase === "Succeeded") return "finished";
-  if (status.phase === "Failed") return "failing";
-  if (isNodeSilent) return "unknown";
-  if (status.conditions?.some((each) => each.type === "Ready" && each.status === "True")) return "ready";
-  const reasons = [status.initContainerStatuses ?? [], status.containerStatuses ?? []]
-    .flat()
-    .map(({ state }) => state?.waiting?.reason);
-  return reasons.some((reason) => reason && !STARTING.includes(reason)) ? "failing" : "waiting";
-}
-
-export function toneOf(state) {
-  return STATES[state][0];
+function stateOf(pod, isNodeSilent) {
+  if (!pod.spec.nodeName) return "waiting";
+  return isNodeSilent && !["Succeeded", "Failed"].includes(pod.status?.phase) ? "unknown" : OF_TONE[podState(pod).tone];
 }
 
 /** `silent` has the names of the nodes that no master hears. */

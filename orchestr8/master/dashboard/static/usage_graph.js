@@ -17,12 +17,18 @@ export const SERIES = {
 
 export function cores(count) {
   if (count === null || count === undefined) return "unknown";
-  return count >= 1 ? `${Number(count.toFixed(2))} ${count < 1.005 ? "core" : "cores"}` : `${Math.round(count * 1000)}m`;
+  return count >= 1
+    ? `${Number(count.toFixed(2))} ${count < 1.005 ? "core" : "cores"}`
+    : `${Math.round(count * 1000)}m`;
 }
 
 /** Returns a small picture of the values, from zero to `top`. */
 export function sparkline(values, top, label) {
-  return picture(values, Math.max(top || 0, ...known(values)), { class: "sparkline", role: "img", "aria-label": label });
+  return picture(values, Math.max(top || 0, ...known(values)), {
+    class: "sparkline",
+    role: "img",
+    "aria-label": label,
+  });
 }
 
 export function podUsage({ namespace, name, signal }) {
@@ -32,8 +38,11 @@ export function podUsage({ namespace, name, signal }) {
 
 /** Returns a graph for each series in `capacities`, of the one item at this path below the route. They refresh. */
 export function usageGraphs(path, capacities, signal) {
-  const graphs = h("div", { class: "graphs" }), numbers = h("div", { class: "scroller" }), why = h("span", { class: "muted" });
-  let minutes = 1440, item = { unknown: "" };
+  const graphs = h("div", { class: "graphs" }),
+    numbers = h("div", { class: "scroller" }),
+    why = h("span", { class: "muted" });
+  let minutes = 1440,
+    item = { unknown: "" };
   const buttons = Object.entries(RANGES).map(([value, text]) => {
     const onclick = () => {
       minutes = Number(value);
@@ -44,18 +53,30 @@ export function usageGraphs(path, capacities, signal) {
   const draw = () => {
     for (const button of buttons) button.ariaPressed = Number(button.value) === minutes;
     // What is younger than the range fills the width all the same: the axis tells since when.
-    const all = item.cpuCores ?? [], measuredMinutes = all.length - all.findIndex((value) => value !== null);
+    const all = item.cpuCores ?? [],
+      measuredMinutes = all.length - all.findIndex((value) => value !== null);
     const count = Math.min(minutes, TABLE_ROWS * Math.ceil(measuredMinutes / TABLE_ROWS));
-    const shown = Object.keys(capacities).map((name) => ({ ...SERIES[name], values: item[name]?.slice(-count) ?? [], capacity: capacities[name] }));
-    const timeOf = (index) => (count > 720 ? DAY_AND_CLOCK : CLOCK).format(1000 * (item.start + 60 * (all.length - count + index)));
-    fill(graphs, shown.map((series) => graph(series, timeOf)));
+    const shown = Object.keys(capacities).map((name) => ({
+      ...SERIES[name],
+      values: item[name]?.slice(-count) ?? [],
+      capacity: capacities[name],
+    }));
+    const timeOf = (index) =>
+      (count > 720 ? DAY_AND_CLOCK : CLOCK).format(1000 * (item.start + 60 * (all.length - count + index)));
+    fill(
+      graphs,
+      shown.map((series) => graph(series, timeOf)),
+    );
     fill(numbers, asTable(shown, count, timeOf));
     fill(why, item.unknown && `Unknown: ${item.unknown}`);
   };
   const refresh = async (isFirst) => {
     if (signal.aborted) return;
     if (isFirst || !(document.hidden || isPaused())) {
-      item = await api.get(`/orchestr8/v1/usage/${path}`, { signal }).then(({ items }) => items[0], (error) => ({ unknown: error.message }));
+      item = await api.get(`/orchestr8/v1/usage/${path}`, { signal }).then(
+        ({ items }) => items[0],
+        (error) => ({ unknown: error.message }),
+      );
       draw();
     }
     setTimeout(refresh, REFRESH_MS);
@@ -67,13 +88,16 @@ export function usageGraphs(path, capacities, signal) {
 }
 
 function graph({ title, format, values, capacity }, timeOf) {
-  const measured = known(values), peak = Math.max(0, ...measured), top = Math.max(capacity ?? 1.25 * peak, peak);
+  const measured = known(values),
+    peak = Math.max(0, ...measured),
+    top = Math.max(capacity ?? 1.25 * peak, peak);
   const latest = values.at(-1) ?? values.at(-2); // the minute may be younger than the last sample
   const words = measured.length ? `mean ${format(mean(measured))}, peak ${format(peak)}` : "nothing measured";
   const readout = h("span", { class: "muted" }, words);
   const cursor = h("span", { class: "cursor", hidden: true });
   const onpointermove = ({ clientX }) => {
-    const { left, width } = plot.getBoundingClientRect(), share = Math.min(1, Math.max(0, (clientX - left) / width));
+    const { left, width } = plot.getBoundingClientRect(),
+      share = Math.min(1, Math.max(0, (clientX - left) / width));
     const index = Math.min(values.length - 1, Math.floor(share * values.length));
     [cursor.hidden, cursor.style.left] = [false, `${100 * share}%`];
     if (values.length) fill(readout, `${timeOf(index)}: ${format(values[index])}`);
@@ -84,7 +108,9 @@ function graph({ title, format, values, capacity }, timeOf) {
   };
   const image = picture(values, top, { role: "img", "aria-label": `${title}: ${words}` });
   const plot = h("div", { class: "plot", onpointermove, onpointerleave }, image, cursor);
-  const ticks = [0, 0.5, 1].map((share) => h("span", values.length ? timeOf(Math.round(share * (values.length - 1))) : ""));
+  const ticks = [0, 0.5, 1].map((share) =>
+    h("span", values.length ? timeOf(Math.round(share * (values.length - 1))) : ""),
+  );
   const head = h("figcaption", h("span", title), h("strong", format(latest)), readout);
   const scale = h("div", { class: "axis", "aria-hidden": "true" }, top ? format(top) : "");
   return h("figure", { class: "graph" }, head, scale, plot, h("div", { class: "axis", "aria-hidden": "true" }, ticks));
@@ -92,15 +118,23 @@ function graph({ title, format, values, capacity }, timeOf) {
 
 function picture(values, top, attributes) {
   const runs = [[]]; // of values in a row that are known
-  values.forEach((value, x) => (value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))])));
+  values.forEach((value, x) =>
+    value === null ? runs.push([]) : runs.at(-1).push([x, HEIGHT * (1 - value / (top || 1))]),
+  );
   const drawn = runs.filter((run) => run.length);
   // A run reaches from the start of its first interval to the end of its last, so that one value alone has a width.
   const edges = (run) => [[run[0][0] - 0.5, run[0][1]], ...run, [run.at(-1)[0] + 0.5, run.at(-1)[1]]];
-  const points = (run) => edges(run).map(([x, y]) => `${x} ${y.toFixed(1)}`).join("L");
+  const points = (run) =>
+    edges(run)
+      .map(([x, y]) => `${x} ${y.toFixed(1)}`)
+      .join("L");
   return svg(
     "svg",
     { viewBox: `-0.5 0 ${Math.max(1, values.length)} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes },
-    svg("path", { class: "area", d: drawn.map((run) => `M${run[0][0] - 0.5} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join("") }),
+    svg("path", {
+      class: "area",
+      d: drawn.map((run) => `M${run[0][0] - 0.5} ${HEIGHT}L${points(run)}V${HEIGHT}Z`).join(""),
+    }),
     svg("path", { class: "line", d: drawn.map((run) => `M${points(run)}`).join("") }),
   );
 }
@@ -111,9 +145,21 @@ function asTable(shown, minutes, timeOf) {
     const measured = known(values.slice(from, from + size));
     return h("td", measured.length ? `${format(mean(measured))} / ${format(Math.max(...measured))}` : "unknown");
   };
-  const starts = Array.from({ length: shown[0].values.length ? TABLE_ROWS : 0 }, (_, row) => minutes - size * (row + 1));
-  const head = h("tr", ["From", ...shown.map(({ title }) => `${title}, mean / peak`)].map((title) => h("th", { scope: "col" }, title)));
-  const rows = starts.map((from) => h("tr", h("td", timeOf(from)), shown.map((series) => cell(series, from))));
+  const starts = Array.from(
+    { length: shown[0].values.length ? TABLE_ROWS : 0 },
+    (_, row) => minutes - size * (row + 1),
+  );
+  const head = h(
+    "tr",
+    ["From", ...shown.map(({ title }) => `${title}, mean / peak`)].map((title) => h("th", { scope: "col" }, title)),
+  );
+  const rows = starts.map((from) =>
+    h(
+      "tr",
+      h("td", timeOf(from)),
+      shown.map((series) => cell(series, from)),
+    ),
+  );
   return h("table", { class: "numbers", "aria-label": "Usage over time" }, h("thead", head), h("tbody", rows));
 }
 

@@ -10,17 +10,30 @@ export default async function (page) {
   const namespace = given || page.namespace || (page.namespaces.includes("default") ? "default" : page.namespaces[0]);
   if (!namespace) throw new Error("You have no rights in any namespace, so there are no logs to show.");
   const selector = page.query.get("selector") || undefined;
-  const what = { namespace, ...(!name ? { selector } : kind === "pod" ? { pod: name } : { workload: `${kind}/${name}` }) };
-  if (name) page.title(`Logs of ${name}`, h("a", { href: href("logs", namespace) }, "Logs"), objectLink(kind, namespace, name));
+  const what = {
+    namespace,
+    ...(!name ? { selector } : kind === "pod" ? { pod: name } : { workload: `${kind}/${name}` }),
+  };
+  if (name)
+    page.title(`Logs of ${name}`, h("a", { href: href("logs", namespace) }, "Logs"), objectLink(kind, namespace, name));
 
   // Only the choices depend on these. What cannot be read is not offered, and the view says why it shows nothing.
   const read = (...parts) => api.get(path(...parts), { signal: page.signal }).catch(() => null);
-  const [named, ...lists] = await Promise.all([name && kindOf(kind) && read(kind, namespace, name), ...KINDS.map((each) => read(each, namespace))]);
+  const [named, ...lists] = await Promise.all([
+    name && kindOf(kind) && read(kind, namespace, name),
+    ...KINDS.map((each) => read(each, namespace)),
+  ]);
   const changed = (filters) => {
     page.setQuery(filters);
     page.command(logsCommand(what, filters));
   };
-  const view = logView({ ...what, containers: containersOf(named), signal: page.signal, chosen: Object.fromEntries(page.query), changed });
+  const view = logView({
+    ...what,
+    containers: containersOf(named),
+    signal: page.signal,
+    chosen: Object.fromEntries(page.query),
+    changed,
+  });
   return [chooser(page, namespace, name && `${kind}/${name}`, lists, selector), view];
 }
 
@@ -37,11 +50,31 @@ function chooser(page, namespace, current, lists, selector) {
   };
   const option = (value, text = value) => h("option", { value }, text);
   const workloads = KINDS.flatMap((kind, index) =>
-    (lists[index]?.items ?? []).filter(({ metadata }) => !metadata.ownerReferences).map(({ metadata }) => `${kind}/${metadata.name}`),
+    (lists[index]?.items ?? [])
+      .filter(({ metadata }) => !metadata.ownerReferences)
+      .map(({ metadata }) => `${kind}/${metadata.name}`),
   );
-  const namespaces = h("select", { value: namespace, onchange: () => show(namespaces.value) }, [...new Set([...page.namespaces, namespace])].map((each) => option(each)));
-  const choices = [option("", "The whole namespace"), [...new Set([...workloads, current])].filter(Boolean).map((each) => option(each))];
+  const namespaces = h(
+    "select",
+    { value: namespace, onchange: () => show(namespaces.value) },
+    [...new Set([...page.namespaces, namespace])].map((each) => option(each)),
+  );
+  const choices = [
+    option("", "The whole namespace"),
+    [...new Set([...workloads, current])].filter(Boolean).map((each) => option(each)),
+  ];
   const pods = h("select", { value: current || "", onchange: () => show(namespace, pods.value) }, choices);
-  const labels = h("input", { value: selector ?? "", placeholder: "app=web", spellcheck: false, onchange: () => show(namespace, "", labels.value.trim()) });
-  return h("div", { class: "log-filters choice" }, namespace !== page.namespace && field("In namespace", namespaces), field("Pods of", pods), !current && field("With labels", labels));
+  const labels = h("input", {
+    value: selector ?? "",
+    placeholder: "app=web",
+    spellcheck: false,
+    onchange: () => show(namespace, "", labels.value.trim()),
+  });
+  return h(
+    "div",
+    { class: "log-filters choice" },
+    namespace !== page.namespace && field("In namespace", namespaces),
+    field("Pods of", pods),
+    !current && field("With labels", labels),
+  );
 }

@@ -1,8 +1,27 @@
 // The Nodes page: all nodes with their use and their pods, or nodes/NAME with its graphs, conditions and actions.
 
-import { action, age, api, bytes, facts, failure, fill, h, href, meter, notice, objectLink, path, quote, section, status, table } from "../lib/ui.js";
+import {
+  action,
+  age,
+  api,
+  bytes,
+  facts,
+  failure,
+  fill,
+  h,
+  href,
+  meter,
+  notice,
+  objectLink,
+  path,
+  quote,
+  section,
+  status,
+  table,
+} from "../lib/ui.js";
 import { confirmDrain, Drain, podsOn, setSchedulable } from "../node_drain.js";
-import { podGrid, stateOf, toneOf } from "../pod_grid.js";
+import { podTable } from "../object_parts.js";
+import { podGrid } from "../pod_grid.js";
 import { quantity } from "../quantity.js";
 import { timeline } from "../timeline.js";
 import { cores, SERIES, sparkline, usageGraphs } from "../usage_graph.js";
@@ -17,16 +36,36 @@ export default function (page) {
 
 async function allNodes(page) {
   page.command("orchestr8 top nodes --history");
-  let nodes = [], pods = null, days = new Map(), latest = new Map();
+  let nodes = [],
+    pods = null,
+    days = new Map(),
+    latest = new Map();
   const columns = [
-    { title: "Name", cell: ({ node }) => [objectLink("node", "", node.metadata.name), rolesOf(node).map((role) => [" ", h("span", { class: "badge" }, role)])] },
+    {
+      title: "Name",
+      cell: ({ node }) => [
+        objectLink("node", "", node.metadata.name),
+        rolesOf(node).map((role) => [" ", h("span", { class: "badge" }, role)]),
+      ],
+    },
     { title: "State", cell: ({ node }) => h("div", { class: "row" }, statesOf(node)) },
-    ...Object.keys(RESOURCES).map((name) => ({ title: SERIES[name].title, cell: (row) => useCell(row, name), sort: (row) => shareOf(row, name) ?? -1 })),
+    ...Object.keys(RESOURCES).map((name) => ({
+      title: SERIES[name].title,
+      cell: (row) => useCell(row, name),
+      sort: (row) => shareOf(row, name) ?? -1,
+    })),
     { title: "Version", cell: ({ node }) => node.status?.nodeInfo?.kubeletVersion ?? "unknown" },
   ];
-  const list = table({ label: "Nodes", columns, key: ({ node }) => node.metadata.uid, empty: "No node has joined yet." });
-  const grid = h("div", { class: "stack" }), refusal = h("div");
-  const drawList = () => list.show(nodes.map((node) => ({ node, day: days.get(node.metadata.name), now: latest.get(node.metadata.name) })));
+  const list = table({
+    label: "Nodes",
+    columns,
+    key: ({ node }) => node.metadata.uid,
+    empty: "No node has joined yet.",
+  });
+  const grid = h("div", { class: "stack" }),
+    refusal = h("div");
+  const drawList = () =>
+    list.show(nodes.map((node) => ({ node, day: days.get(node.metadata.name), now: latest.get(node.metadata.name) })));
   const drawGrid = () => {
     const names = (some) => some.map(({ metadata }) => metadata.name);
     if (pods) fill(grid, podGrid(names(nodes), pods, new Set(names(nodes.filter(isSilent)))));
@@ -41,7 +80,9 @@ async function allNodes(page) {
 
   // The page does not wait for these: a silent node takes seconds to be given up, and the pods may be thousands.
   const read = async (query) => {
-    const { items } = await api.get(`/orchestr8/v1/usage/nodes?${query}`, { signal: page.signal }).catch(() => ({ items: [] }));
+    const { items } = await api
+      .get(`/orchestr8/v1/usage/nodes?${query}`, { signal: page.signal })
+      .catch(() => ({ items: [] }));
     return new Map(items.map((item) => [item.name, item]));
   };
   if (!list.hidden) {
@@ -58,27 +99,58 @@ function capacityOf(node, name) {
 }
 
 function shareOf({ node, now }, name) {
-  const used = now?.[name]?.findLast((value) => value !== null), capacity = capacityOf(node, name);
+  const used = now?.[name]?.findLast((value) => value !== null),
+    capacity = capacityOf(node, name);
   return used === undefined || !capacity || isSilent(node) ? null : used / capacity;
 }
 
 function useCell(row, name) {
-  const share = shareOf(row, name), { title, format } = SERIES[name], capacity = capacityOf(row.node, name);
-  const words = share === null ? h("span", { class: "muted", title: row.now?.unknown }, "unknown") : [h("b", `${Math.round(100 * share)} %`), h("small", { class: "muted" }, ` of ${format(capacity)}`)];
-  return h("div", { class: "use" }, h("span", words), sparkline(row.day?.[name] ?? [], capacity, `${title} of the last 24 hours`));
+  const share = shareOf(row, name),
+    { title, format } = SERIES[name],
+    capacity = capacityOf(row.node, name);
+  const words =
+    share === null
+      ? h("span", { class: "muted", title: row.now?.unknown }, "unknown")
+      : [h("b", `${Math.round(100 * share)} %`), h("small", { class: "muted" }, ` of ${format(capacity)}`)];
+  return h(
+    "div",
+    { class: "use" },
+    h("span", words),
+    sparkline(row.day?.[name] ?? [], capacity, `${title} of the last 24 hours`),
+  );
 }
 
 async function oneNode(page, name) {
   page.title(name, h("a", { href: href("nodes") }, "Nodes"));
   page.command(`orchestr8 describe node ${quote(name)}`);
-  let node = null, pods = [], drain = null, isRefused = false;
-  const head = h("div", { class: "stack" }), about = h("div"), requested = h("div"), draining = h("div");
-  const conditions = table({ label: "Conditions", filter: false, key: (each) => each.type, columns: CONDITIONS, empty: "The node has reported none." });
-  const podList = table({ label: "Pods", key: ({ pod }) => pod.metadata.uid, columns: PODS, empty: "No pods." });
+  let node = null,
+    pods = [],
+    drain = null,
+    isRefused = false;
+  const head = h("div", { class: "stack" }),
+    about = h("div"),
+    requested = h("div"),
+    draining = h("div");
+  const conditions = table({
+    label: "Conditions",
+    filter: false,
+    key: (each) => each.type,
+    columns: CONDITIONS,
+    empty: "The node has reported none.",
+  });
+  const podList = podTable("");
 
   const change = { verb: "patch", kind: "node", name };
-  const cordon = action("Cordon", { need: change, run: () => setSchedulable(name, false), done: `${name} gets no new pods.` });
-  const uncordon = action("Uncordon", { need: change, run: () => setSchedulable(name, true), done: `${name} takes pods again.` });
+  const cordon = action("Cordon", {
+    need: change,
+    run: () => setSchedulable(name, false),
+    done: `${name} gets no new pods.`,
+  });
+  const uncordon = action("Uncordon", {
+    need: change,
+    run: () => setSchedulable(name, true),
+    done: `${name} takes pods again.`,
+  });
   const startDrain = async () => {
     const chosen = await confirmDrain(name);
     if (!chosen) return;
@@ -91,14 +163,15 @@ async function oneNode(page, name) {
   const whatIf = h("a", { class: "button", href: href("whatif", { lose: name }) }, "What if it is lost?");
 
   const drawPods = () => {
-    podList.show(pods.map((pod) => ({ pod, state: stateOf(pod, node && isSilent(node)) })));
+    podList.show(pods);
     if (node) fill(requested, requestsOf(node, pods));
   };
   const takeNode = ([found = null], error) => {
     if (drain && node?.spec?.unschedulable && !found?.spec?.unschedulable) fill(draining, drain.stop());
     [node, isRefused] = [found, Boolean(error)];
     page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, drainButton]);
-    const silence = node && isSilent(node) && notice("warn", "No master hears this node. What follows is what it said last.");
+    const silence =
+      node && isSilent(node) && notice("warn", "No master hears this node. What follows is what it said last.");
     const missing = error ? `The node itself is not shown: ${error.message}` : "The cluster has no node of this name.";
     fill(head, node ? [h("div", { class: "row" }, statesOf(node)), silence] : notice("idle", missing));
     fill(about, node && factsOf(node));
@@ -115,7 +188,10 @@ async function oneNode(page, name) {
   // A drain is about all pods, whichever namespace is chosen. Who may not list them all sees those of that one.
   const namespace = await page.live(podsOn(name), takePods).then(
     () => "",
-    (error) => (error.status === 403 && page.namespace ? page.live(podsOn(name, page.namespace), takePods).then(() => page.namespace) : Promise.reject(error)),
+    (error) =>
+      error.status === 403 && page.namespace
+        ? page.live(podsOn(name, page.namespace), takePods).then(() => page.namespace)
+        : Promise.reject(error),
   );
   const podSection = section(namespace ? `Pods of ${namespace}` : "Pods", podList);
   if (!node) return [head, (isRefused || pods.length > 0) && podSection];
@@ -133,17 +209,12 @@ async function oneNode(page, name) {
 
 const CONDITIONS = [
   { title: "Condition", cell: (each) => each.type },
-  { title: "Holds", cell: (each) => status(toneOfCondition(each), { True: "yes", False: "no" }[each.status] ?? "unknown") },
+  {
+    title: "Holds",
+    cell: (each) => status(toneOfCondition(each), { True: "yes", False: "no" }[each.status] ?? "unknown"),
+  },
   { title: "For", cell: (each) => age(each.lastTransitionTime), sort: (each) => each.lastTransitionTime },
   { title: "Why", class: "wide", cell: (each) => each.message ?? each.reason },
-];
-
-const PODS = [
-  { title: "Pod", cell: ({ pod: { metadata } }) => objectLink("pod", metadata.namespace, metadata.name) },
-  { title: "Namespace", cell: ({ pod }) => pod.metadata.namespace },
-  { title: "State", cell: ({ pod, state }) => (pod.metadata.deletionTimestamp && state !== "unknown" ? status("busy", "ending") : status(toneOf(state), state)) },
-  { title: "Restarts", class: "number", cell: ({ pod }) => sum(pod.status?.containerStatuses ?? [], (each) => each.restartCount) },
-  { title: "Age", cell: ({ pod }) => age(pod.metadata.creationTimestamp), sort: ({ pod }) => pod.metadata.creationTimestamp },
 ];
 
 function toneOfCondition({ type, status: holds }) {
@@ -164,30 +235,49 @@ function isSilent(node) {
 function statesOf(node) {
   const ready = { True: ["ok", "ready"], False: ["bad", "not ready"] }[readiness(node)] ?? ["unknown", "unknown"];
   const troubles = (node.status?.conditions ?? []).filter((each) => TROUBLE.test(each.type) && each.status === "True");
-  return [status(...ready), node.spec?.unschedulable && status("idle", "cordoned"), troubles.map(({ type }) => status("warn", type))];
+  return [
+    status(...ready),
+    node.spec?.unschedulable && status("idle", "cordoned"),
+    troubles.map(({ type }) => status("warn", type)),
+  ];
 }
 
 function rolesOf(node) {
-  return Object.keys(node.metadata.labels ?? {}).filter((key) => key.startsWith(ROLE)).map((key) => key.slice(ROLE.length));
+  return Object.keys(node.metadata.labels ?? {})
+    .filter((key) => key.startsWith(ROLE))
+    .map((key) => key.slice(ROLE.length));
 }
 
 function factsOf({ metadata, spec = {}, status: { nodeInfo = {}, addresses = [] } = {} }) {
   const badges = (texts) => texts.length > 0 && texts.map((text) => [h("span", { class: "badge" }, text), " "]);
   return facts([
     ["Version", nodeInfo.kubeletVersion ?? "unknown"],
-    ["Addresses", addresses.filter(({ type }) => type !== "Hostname").map(({ address }) => address).join(", ")],
+    [
+      "Addresses",
+      addresses
+        .filter(({ type }) => type !== "Hostname")
+        .map(({ address }) => address)
+        .join(", "),
+    ],
     ["Pod addresses", spec.podCIDRs?.join(", ") ?? spec.podCIDR],
     ["System", [nodeInfo.osImage, nodeInfo.kernelVersion, nodeInfo.architecture].filter(Boolean).join(", ")],
     ["Runtime", nodeInfo.containerRuntimeVersion],
     ["Joined", [age(metadata.creationTimestamp), " ago"]],
-    ["Taints", badges((spec.taints ?? []).map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`))],
+    [
+      "Taints",
+      badges((spec.taints ?? []).map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`)),
+    ],
     ["Labels", badges(Object.entries(metadata.labels ?? {}).map(([key, value]) => `${key}=${value}`))],
   ]);
 }
 
 function requestsOf(node, pods) {
   const running = pods.filter((pod) => !["Succeeded", "Failed"].includes(pod.status?.phase));
-  const requested = (resource) => sum(running.flatMap((pod) => pod.spec.containers), (each) => quantity(each.resources?.requests?.[resource]));
+  const requested = (resource) =>
+    sum(
+      running.flatMap((pod) => pod.spec.containers),
+      (each) => quantity(each.resources?.requests?.[resource]),
+    );
   const share = (amount, resource, format) => {
     const room = quantity(node.status?.allocatable?.[resource]);
     return room ? meter(amount / room, `${format(amount)} of ${format(room)}`) : "unknown";
