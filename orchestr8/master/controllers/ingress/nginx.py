@@ -31,6 +31,7 @@ from orchestr8.store.view import View
 
 PREFIX = "nginx.ingress.kubernetes.io/"
 _NGINX_CLASS = "nginx"
+_MIDDLEWARES = "traefik.ingress.kubernetes.io/router.middlewares"  # they may have kept somebody out
 _SECRETS = ("auth-secret", "auth-tls-secret")
 _NETWORKS = ("whitelist-source-range", "allowlist-source-range", "denylist-source-range")
 _OUTSIDE_AUTH = ("auth-url", "auth-tls-match-cn")
@@ -84,8 +85,10 @@ def secret_names(ingress: Ingress) -> list[str]:
 def annotated(view: View, ingress: Ingress) -> Annotated:
     given = _Given(view, ingress)
     is_nginx = (ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS)) == _NGINX_CLASS
+    if _MIDDLEWARES in ingress.metadata.annotations:
+        given.ignored.append(f"annotation {_MIDDLEWARES} has no effect: the proxy is not Traefik")
     if not given.unread:
-        return Annotated(redirect_with_tls=is_nginx)
+        return Annotated(redirect_with_tls=is_nginx, ignored=tuple(given.ignored))
     silences = [given.number(f"proxy-{way}-timeout", "s") for way in ("read", "send")]
     rule = Rule(
         access=_access(given),

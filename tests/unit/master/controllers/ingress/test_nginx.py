@@ -210,6 +210,11 @@ def test_annotations_of_another_namespace_take_nothing_from_the_owner_of_a_host(
     assert all(rule.redirect is None for rule in plain_host(view, "h.com").rules)
 
 
+def test_middlewares_of_traefik_are_named():
+    marked = ingress(annotations={"traefik.ingress.kubernetes.io/router.middlewares": "shop-auth@kubernetescrd"})
+    assert "router.middlewares has no effect" in routing.ingress_routes(view_of(marked)).ignored["shop/web"][0]
+
+
 def test_hostile_text_in_annotations_paths_and_names_costs_no_neighbour(serve):
     chance = random.Random(0)
     valid = {"enable-cors": "true", "affinity": "cookie", "auth-type": "basic", "auth-secret": "users"}
