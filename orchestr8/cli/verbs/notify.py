@@ -93,7 +93,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
     if output_format:
         output.show_object(answer, output_format)
     elif answer["channels"]:
-        output.TextTable(["Namespace", "Name", "To", "About", "Last Sent", "State"]).show(map(_row, answer["channels"]))
+        output.TextTable(["Namespace", "Name", "To", "About", "Last Told", "State"]).show(map(_row, answer["channels"]))
     else:
         click.echo("Nobody is told of problems: orchestr8 notify add NAME URL", err=True)
 

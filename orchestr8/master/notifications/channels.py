@@ -18,7 +18,7 @@ from orchestr8 import limits
 from orchestr8.api import syntax
 from orchestr8.api.config import Secret
 from orchestr8.errors import BadRequest
-from orchestr8.problems import FAILURE, WARNING, Problem
+from orchestr8.problems import FAILURE, WARNING
 from orchestr8.store.view import View
 
 SECRET_TYPE = "orchestr8.io/notification-channel"
@@ -60,11 +60,6 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     authorities: str = ""
     failures_only: bool = False
     text_only: bool = False
-
-    def wants(self, problem: Problem) -> bool:
-        if self.failures_only and problem.severity != FAILURE:
-            return False
-        return not self.namespaces or problem.subject.namespace in self.namespaces
 
 
 class Channel(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,7 +26,7 @@ from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.guard import Guard, cluster_guard
 from orchestr8.master.notifications.record import Failure, Record
 from orchestr8.master.problems.masters import no_quorum
-from orchestr8.problems import Problem
+from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
 from orchestr8.wakeup import next_tick
@@ -98,7 +98,7 @@ class Notifier:
             while True:
                 await trio.sleep_until(next_tick(LOOK_SECONDS))
                 progress = self._of_channels(progress, is_on_record=leadership is not None)
-                problems = await find() if progress else {}
+                problems = _by_namespace(await find() if progress else {})
                 for own in progress.values():
                     if notice := self._due(own, problems):
                         own.sending = trio.CancelScope()
@@ -122,9 +122,14 @@ class Notifier:
                 old.sending.cancel()  # its address gets no further try
         return progress
 
-    def _due(self, own: _Progress, problems: Mapping[str, Problem]) -> Notice | None:
-        now, itself = self._deps.clock.now(), own.channel.hurts
-        wanted = {id_: each for id_, each in problems.items() if own.settings.wants(each) and each.hurts != itself}
+    def _due(self, own: _Progress, problems: Mapping[str | None, Mapping[str, Problem]]) -> Notice | None:
+        now, settings = self._deps.clock.now(), own.settings
+        wanted = {
+            id_: each
+            for namespace in settings.namespaces or (None,)
+            for id_, each in problems.get(namespace, {}).items()
+            if each.hurts != own.channel.hurts and (each.severity == FAILURE or not settings.failures_only)
+        }
         own.gone_since = decide.absences(own.gone_since, own.record, wanted, now)
         if own.sending is not None or trio.current_time() < own.send_at:
             return None
@@ -166,3 +171,11 @@ class Notifier:
             kept = set(map(record.key_of, channels(view)))
             if gone := [Delete(key) for key in record.stored_keys(view) if key not in kept]:
                 await leadership.propose(Txn(deps.names.uid(), (), tuple(gone[: limits.TXN_WRITES])))
+
+
+def _by_namespace(problems: Mapping[str, Problem]) -> dict[str | None, dict[str, Problem]]:
+    """Return the problems of each namespace, and under None all of them."""
+    grouped: dict[str | None, dict[str, Problem]] = {None: dict(problems)}
+    for id_, each in problems.items():
+        grouped.setdefault(each.subject.namespace, {})[id_] = each
+    return grouped

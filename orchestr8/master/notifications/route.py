@@ -101,7 +101,13 @@ def _described(view: View, channel: Channel) -> dict[str, Any]:
     described = {
         "namespace": channel.namespace,
         "name": channel.name,
-        "state": "Unusable" if settings is None else "Failing" if told.failure else "Ready",
+        "state": "Unusable"
+        if settings is None
+        else "Failing"
+        if told.failure
+        else "Working"
+        if told.sent_at
+        else "Idle",
         "error": channel.unusable or (told.failure.error if told.failure else ""),
         "sentAt": told.sent_at,
         "target": "",

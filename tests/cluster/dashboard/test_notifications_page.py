@@ -69,7 +69,6 @@ def _as_member(cluster, tab, hook):
 def _as_admin(cluster, tab, hook):
     button(tab.page, "Add mail").click()
     tab.check_accessibility()
-    tab.screenshot("notifications-add")
     button(tab.page, "Cancel").click()
     add(tab, "Add mail", Name="mail", Server="smtp://127.0.0.1:1", Recipients="a@example.org", Sender="b@example.org")
     row = tab.page.get_by_role("row").filter(has_text="a@example.org")
@@ -84,8 +83,8 @@ def _as_admin(cluster, tab, hook):
 
 
 def _as_viewer(tab):
-    expect(tab.page.get_by_role("main")).to_contain_text('cannot list resource "secrets"')
-    expect(button(tab.page, "Send a test")).to_have_count(0)
+    expect(tab.page.get_by_role("main")).to_contain_text("right to list secrets")
+    expect(button(tab.page, "Add a webhook")).to_be_disabled()
 
 
 def _all_show_the_same(cluster, hook):

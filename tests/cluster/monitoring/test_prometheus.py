@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import urlencode
@@ -17,6 +18,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.manifests import config_map, container, pod
 from tests.cluster.monitoring.accounts import account
 from tests.cluster.space import Object, Space
+from tests.unit.master.metrics.test_endpoint import PROMTOOL
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / ".tmp" / "prometheus" / "bin"
@@ -96,6 +98,15 @@ def test_it_finds_and_scrapes_nodes_pods_and_masters(cluster: Cluster, here: Spa
         seconds=90,
         step=0.5,
     )
+    for path in PATHS:
+        text = cluster.kubectl("get", "--raw", f"/api/v1/nodes/w1/proxy{path}")
+        checked = subprocess.run(
+            [PROMTOOL, "check", "metrics"], input=text, capture_output=True, text=True, check=False
+        )
+        findings = [
+            line for line in checked.stderr.splitlines() if not line.startswith("kubelet_evictions ")
+        ]  # its name
+        assert "# TYPE" in text and findings == []
     log = cluster.kubectl("logs", "prometheus", "-n", here.name)
     assert "Using pod service account" in log and "Failed to watch" not in log
 

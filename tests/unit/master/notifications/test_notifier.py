@@ -141,7 +141,7 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
             "secret default/own: notifications do not reach this channel: it answers with the status 500."
             " Next: orchestr8 notify test own -n default"
         )
-        assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Ready", "Failing"]
+        assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Working", "Failing"]
         leader.outside.refused.clear()
         await trio.sleep(8 * MINUTE)
         assert leader.outside.story("/own") == [["+pod default/a"]]

@@ -1,10 +1,10 @@
 // Shows the channels to which problems are told, and adds, tests and removes them.
 
-import { action, age, api, dialog, field, fill, h, notice, quote, status, table } from "../lib/ui.js";
+import { action, age, api, dialog, field, fill, h, missingRight, notice, quote, status, table } from "../lib/ui.js";
 
 const PATH = "/orchestr8/v1/notifications";
 const OF_CLUSTER = "kube-system";
-const TONES = { Ready: "ok", Failing: "bad", Unusable: "bad" };
+const TONES = { Working: "ok", Idle: "idle", Failing: "bad", Unusable: "bad" };
 
 export default async function (page) {
   const { namespace } = page;
@@ -20,6 +20,7 @@ export default async function (page) {
     return !error;
   }
 
+  const nameOf = (each) => ([namespace, OF_CLUSTER].includes(each.namespace) ? "" : `${each.namespace}/`) + each.name;
   const buttons = (channel) =>
     h(
       "div",
@@ -43,13 +44,12 @@ export default async function (page) {
     filter: false,
     empty: `Nobody is told of problems${namespace ? ` by a channel of ${namespace}` : ""} yet.`,
     columns: [
-      { title: "Name", cell: (each) => (namespace || each.namespace === OF_CLUSTER ? "" : `${each.namespace}/`) + each.name },
+      { title: "Name", cell: nameOf },
       { title: "To", cell: (each) => each.target },
       { title: "About", cell: (each) => each.hears },
-      { title: "Last sent", cell: (each) => (each.sentAt ? age(each.sentAt) : "never"), sort: (each) => each.sentAt ?? "" },
+      { title: "Last told", cell: ({ sentAt }) => (sentAt ? age(sentAt) : "never"), sort: ({ sentAt }) => sentAt ?? "" },
       {
         title: "State",
-        class: "wide",
         cell: (each) => [status(TONES[each.state], each.state), each.error && h("div", { class: "muted" }, each.error)],
       },
       { title: "", cell: buttons },
@@ -79,6 +79,8 @@ export default async function (page) {
 
   page.command(`orchestr8 notify list${namespace ? ` -n ${quote(namespace)}` : ""}`);
   page.actions(adding("Add a webhook", webhookFields, true), adding("Add mail", mailFields));
+  const missing = await missingRight(secrets("list", namespace));
+  if (missing) return notice("idle", "Channels are Secrets, because their addresses are credentials. ", missing);
   await page.every(5, refresh);
   const about = "Each problem is told once when it has lasted half a minute, and once when it is mended.";
   return [h("p", { class: "muted" }, about), outcome, list];
