@@ -39,6 +39,12 @@ def test_the_wheel_has_the_command_and_no_tests(wheel: Path) -> None:
     assert [top for top in tops if not top.endswith(".dist-info")] == ["orchestr8"]
 
 
+def test_the_wheel_has_every_file_of_the_dashboard(wheel: Path) -> None:
+    files = {str(each.relative_to(ROOT)) for each in (ROOT / "orchestr8/master/dashboard/static").rglob("*.*")}
+    with zipfile.ZipFile(wheel) as archive:
+        assert files and files <= set(archive.namelist())
+
+
 def test_what_is_installed_from_the_wheel_finds_its_units(wheel: Path, tmp_path: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(tmp_path / "installed")

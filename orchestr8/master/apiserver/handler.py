@@ -23,7 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
-from orchestr8.master.apiserver.authentication import authenticate, impersonate, is_dashboard_path
+from orchestr8.master.apiserver.authentication import authenticate, impersonate, is_dashboard_path, is_from_browser
 from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
@@ -36,6 +36,7 @@ from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
     Identity,
+    RelayedResponse,
     Request,
     Response,
 )
@@ -204,6 +205,8 @@ class ApiHandler:
 
     def _as_stream(self, request: Request, response: AnyResponse, needed: Attributes | None) -> AnyResponse:
         """Count the response's stream while it is open, and end it when its client has lost the right to it."""
+        if isinstance(response, RelayedResponse) and is_from_browser(request):
+            response = with_headers(response, (_SANDBOX,))
         return self._reauthorizer.end_when_refused(
             self._stream_limiter.count_while_open(request.identity, response),
             partial(self._check_again, request, needed, self._deps.clock.now()),
@@ -318,6 +321,8 @@ class ApiHandler:
 
 
 _CONNECTING = ("attach", "exec", "portforward")  # a WebSocket starts as a GET, but it may change something
+# Without it, a page that a pod serves would be of the API's own site, and could use the browser's certificate.
+_SANDBOX = ("content-security-policy", "sandbox allow-scripts allow-forms allow-downloads")
 _OUR_CLIENT = "orchestr8/"
 _AUDIT_ID_HEADER = "audit-id"
 _MASTERS_HEADER = "orchestr8-masters"  # tells our command line to look up the masters again

@@ -328,3 +328,12 @@ async def test_kubectl_reads_what_a_pod_serves(api: Api, tmp_path: Path) -> None
         refused = await kubectl("get", "--raw", f"{NAMESPACE}/pods/web:99/proxy/a", code=1)
     assert (echo["path"], echo["query"]) == ("/a", "b=c")
     assert "inside the pod: Connection refused" in refused.stderr
+
+
+async def test_a_pods_page_cannot_use_the_certificate_of_the_browser_that_shows_it(api: Api) -> None:
+    async with serving(api):
+        path = f"{NAMESPACE}/pods/web/proxy/"
+        direct: Any = await api.ask("GET", path, user_agent="Mozilla/5.0")
+        proxied: Any = await api.ask("GET", path, user_agent="Mozilla/5.0", x_forwarded_for="127.0.0.1")
+    assert dict(direct.headers)["content-security-policy"].startswith("sandbox ")
+    assert "content-security-policy" not in dict(proxied.headers)
