@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from playwright.sync_api import expect
 
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
-from tests.cluster.manifests import config_map, container, pod
+from tests.cluster.manifests import config_map, container, deployment, pod
 from tests.cluster.space import Space
 
 # Pages of the tests' own, made of what every page is made of.
@@ -59,6 +59,21 @@ def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(
     expect(card(admin, "frame-foreign")).to_be_visible()
     admin.page.get_by_role("button", name="Pause").click()
     expect(card(admin, "frame-foreign")).to_have_count(0)
+
+
+def test_a_stuck_rollout_is_rolled_back_from_the_first_page(cluster, shop, visit):
+    shop.create(deployment("frame-stuck", replicas=1, containers=[container()]))
+    shop.live_pods("frame-stuck", 1)
+    nowhere = {"spec": {"nodeSelector": {"no": "such"}}}
+    shop.patch("Deployment", "frame-stuck", {"spec": {"progressDeadlineSeconds": 1, "template": nowhere}})
+    page = visit("member").page
+    card = page.locator(".problem", has_text="frame-stuck").filter(has_text="ProgressDeadlineExceeded")
+    expect(card.locator("code")).to_contain_text("orchestr8 roll")
+    card.get_by_role("button", name="Roll back").click()
+    page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
+    expect(card).to_have_count(0)
+    assert "nodeSelector" not in shop.get("Deployment", "frame-stuck")["spec"]["template"]["spec"]
+    shop.delete("Deployment", "frame-stuck")
 
 
 def test_the_keyboard_reaches_all_and_a_phone_too(cluster, visit):

@@ -1,6 +1,6 @@
 // Shows the first page: what is wrong now, or that all is well.
 
-import { duration, fill, h, problemList, status } from "../lib/ui.js";
+import { duration, fill, h, kindOf, problemList, status } from "../lib/ui.js";
 
 const CARDS_AT_ONCE = 50;
 
@@ -10,7 +10,20 @@ export default async function (page) {
   const list = h("div", { class: "stack" });
   const oninput = () => draw();
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
-  let report, drawn;
+  let report, drawn, workloadActions;
+
+  // Its module is loaded only on the day that a rollout is stuck.
+  const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
+  const loadActions = async () => {
+    if (workloadActions || !report.problems.some(isStuck)) return;
+    workloadActions = await import("../workload_actions.js");
+    drawn = null;
+    draw();
+  };
+  const buttonsOf = (problem) => {
+    const { kind, ...metadata } = problem.subject;
+    return isStuck(problem) && workloadActions?.rollBackButton({ kind: kindOf(kind).kind, metadata });
+  };
 
   function draw() {
     const { summary, problems, total } = report;
@@ -32,7 +45,7 @@ export default async function (page) {
     if (drawn === (drawn = JSON.stringify([found.slice(0, CARDS_AT_ONCE), notes, own.length || summary]))) return;
     fill(
       list,
-      own.length ? problemList(found.slice(0, CARDS_AT_ONCE)) : allWell(summary, page.namespace),
+      own.length ? problemList(found.slice(0, CARDS_AT_ONCE), buttonsOf) : allWell(summary, page.namespace),
       notes.map((note) => h("p", { class: "muted" }, note)),
     );
   }
@@ -41,7 +54,9 @@ export default async function (page) {
   await page.problems((newest) => {
     report = newest;
     draw();
+    loadActions();
   });
+  await loadActions();
   return [tiles, list];
 }
 

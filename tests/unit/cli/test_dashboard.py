@@ -1,0 +1,51 @@
+"""Links that log in are printed where they are asked for, and otherwise only on a terminal."""
+
+import threading
+
+import pytest
+
+from orchestr8.cli.verbs import daemons
+from orchestr8.pki.kubeconfig import MergedKubeconfig
+from tests.unit.cli import api_server
+from tests.unit.cli.conftest import write_kubeconfig
+from tests.unit.cli.test_terminal import terminal
+
+
+class WithLinks(api_server.ApiServer):
+    link = (200, {"code": "CODE"})
+
+    def answer(self, method, target, *rest):
+        return self.link if target == "/orchestr8/v1/session/link" else super().answer(method, target, *rest)
+
+
+@pytest.fixture
+def api():
+    return WithLinks()
+
+
+def test_the_link_opens_on_an_object_at_an_address_that_other_hosts_reach(cli):
+    server, _, page = cli.ok("dashboard").partition("/ui/")
+    assert page == "#/?login=CODE\n"
+    write_kubeconfig(cli.kubeconfig, [server, "https://127.0.0.2:6443"])
+    link = cli.ok("dashboard deploy/web -n shop")
+    assert link == "https://127.0.0.2:6443/ui/#/workloads/shop/deployment/web?login=CODE\n"
+    assert "name one object" in cli("dashboard pods").stderr
+    assert "login=" not in cli.ok("run web --image=nginx")
+
+
+def test_an_older_master_is_named(cli):
+    cli.api.link = (404, api_server.status(404, "NotFound", "the server could not find the requested resource"))
+    assert "has no dashboard yet: orchestr8 upgrade" in cli("dashboard").stderr
+
+
+def test_up_prints_a_link_to_a_terminal_and_the_command_to_a_log(cli, monkeypatch, capsys):
+    monkeypatch.setenv("HOME", str(cli.home))
+    added = MergedKubeconfig(cli.kubeconfig, "orchestr8", is_current=True)
+    daemons._at_ready(added)
+    assert "  orchestr8 dashboard\n" in capsys.readouterr().err
+    with terminal(monkeypatch) as got:
+        daemons._at_ready(added)
+        for thread in threading.enumerate():
+            if "print_with_link" in thread.name:
+                thread.join()
+    assert b"/ui/#/?login=CODE\n" in b"".join(got)
