@@ -1,0 +1,52 @@
+"""What `orchestr8 whatif` foresees is what the cluster then does."""
+
+import json
+from collections import Counter
+
+from tests.cluster.api import is_live, until
+from tests.cluster.manifests import container, deployment, service
+
+QUICK = [container("trap exit TERM; sleep 1000000 & wait")]
+
+
+def placement(space):
+    """Count the pods of each app by their nodes; None while one is still starting or ending."""
+    pods = space.objects("Pod")
+    if any("nodeName" in pod["spec"] and not is_live(pod) for pod in pods):
+        return None
+    return Counter((pod["metadata"]["labels"]["app"], pod["spec"].get("nodeName", "")) for pod in pods)
+
+
+def foreseen(cluster, space, *question):
+    outcome = json.loads(cluster.cli("whatif", *question, "-n", space.name, "-o", "json", check=False))
+    counts = until("the pods are at rest", lambda: placement(space), holds=bool, seconds=60)
+    for pod in (each for each in outcome["pods"] if each["namespace"] == space.name):
+        app = pod["owner"].rpartition("/")[2]
+        counts[app, pod["fromNode"]] -= bool(pod["fromNode"])
+        counts[app, pod["node"]] += 1
+    return outcome, +counts
+
+
+def test_more_replicas_and_a_drain_go_as_foreseen(cluster, space):
+    pinned = deployment("pinned", replicas=1, containers=QUICK, nodeSelector={"kubernetes.io/hostname": "w1"})
+    space.create(pinned, deployment("web", replicas=1, containers=QUICK), service("pinned"), service("web"))
+    space.live_pods("pinned", 1)
+    space.live_pods("web", 1)
+
+    _, expected = foreseen(cluster, space, "add", "2", "web")
+    cluster.cli("scale", "deploy/web", "--replicas=3", "-n", space.name)
+    space.live_pods("web", 3)
+    assert placement(space) == expected
+
+    until("the Service has its endpoint", lambda: space.backends("pinned"), holds=bool, seconds=60)
+    outcome, expected = foreseen(cluster, space, "drain", "w1")
+    assert expected == {("web", "w2"): 3, ("pinned", ""): 1}
+    (waiting,) = (pod for pod in outcome["pods"] if pod["fate"] == "waits" and pod["namespace"] == space.name)
+    assert [each["name"] for each in outcome["services"] if each["namespace"] == space.name] == ["pinned"]
+    try:
+        cluster.cli("drain", "w1", "--pod-selector", "app in (web, pinned)")
+        until("the pods are as foreseen", lambda: placement(space), holds=expected.__eq__, seconds=60)
+        space.backends_when("pinned", set())
+        assert waiting["reason"] in json.dumps(space.pods("pinned")[0]["status"], ensure_ascii=False)
+    finally:
+        cluster.cli("uncordon", "w1")

@@ -1,0 +1,105 @@
+"""Serve a real git repository over HTTP or HTTPS, with git's own http-backend."""
+
+from __future__ import annotations
+
+import base64
+import datetime as dt
+import ssl
+import subprocess
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from orchestr8.api import yaml_values
+from orchestr8.pki import ca, certificates
+
+
+class Repository:
+    """``login``: the ``user:password`` that it wants. ``answer``: a function that answers in git's place."""
+
+    def __init__(self, folder):
+        self.folder = folder / "shop.git"
+        self.url, self.authority_pem, self.login, self.answer, self.requests = "", b"", "", None, []
+        self.environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder), "GIT_CONFIG_NOSYSTEM": "1"}
+        self.folder.mkdir()
+        self.git("init", "-q", "-b", "main")
+
+    def git(self, *words):
+        who = ("-c", "user.name=Ann", "-c", "user.email=ann@example.com")
+        return subprocess.check_output(["git", *who, *words], cwd=self.folder, env=self.environment, text=True).strip()
+
+    def commit(self, files, message="Change the shop"):
+        """Commit objects or bytes under their paths, where None removes a file; return the commit's id."""
+        for name, content in files.items():
+            path = self.folder / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.unlink(missing_ok=True)
+            if content is not None:
+                path.write_bytes(content if isinstance(content, bytes) else yaml_values.dump(content).encode())
+        self.git("add", "-A")
+        self.git("commit", "-q", "--allow-empty", "-m", message)
+        return self.git("rev-parse", "HEAD")
+
+
+class _Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        repository = self.server.repository
+        repository.requests.append(self.path)
+        if repository.answer is not None:
+            repository.answer(self)
+            return
+        wanted = f"Basic {base64.b64encode(repository.login.encode()).decode()}"
+        if repository.login and self.headers["authorization"] != wanted:
+            self.send_error(401)
+            return
+        path, _, query = self.path.partition("?")
+        variables = {
+            "GIT_PROJECT_ROOT": str(repository.folder.parent),
+            "GIT_HTTP_EXPORT_ALL": "1",
+            "GIT_PROTOCOL": self.headers.get("git-protocol", ""),
+            "REQUEST_METHOD": self.command,
+            "PATH_INFO": path,
+            "QUERY_STRING": query,
+            "CONTENT_TYPE": self.headers.get("content-type", ""),
+        }
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        run = subprocess.run(
+            ["git", "http-backend"],
+            input=body,
+            env=repository.environment | variables,
+            capture_output=True,
+            check=False,
+        )
+        self.send_response(404 if run.stdout.startswith(b"Status: 404") else 200)
+        self.send_header("content-length", len(run.stdout.partition(b"\r\n\r\n")[2]))
+        self.flush_headers()
+        self.wfile.write(run.stdout)
+
+    do_POST = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+@contextmanager
+def git_server(folder, *, tls=False, host="127.0.0.1", inside=lambda make, *arguments: make(*arguments)):
+    """Yield an empty repository. ``inside`` opens the socket, in another network namespace if it likes."""
+    repository = Repository(folder)
+    with inside(ThreadingHTTPServer, (host, 0), _Handler) as server:
+        server.repository = repository
+        server.handle_error = lambda *_: None  # clients are killed on purpose
+        if tls:
+            now = dt.datetime.now(dt.UTC)
+            authority, key = ca.create(now), ca.new_key()
+            certificate = certificates.issue(authority, key.public_key(), certificates.master("git", (host,)), now)
+            (folder / "server.pem").write_bytes(certificate + ca.key_to_pem(key))
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(folder / "server.pem")
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+            repository.authority_pem = authority.certificate_pem
+        repository.url = f"http{'s' * tls}://{host}:{server.server_port}/shop.git"
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            yield repository
+        finally:
+            server.shutdown()

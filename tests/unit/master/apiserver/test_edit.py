@@ -1,0 +1,74 @@
+"""The server's side of the edit form."""
+
+import pytest
+
+from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.apiserver.verbs import edit
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import DEPLOYMENTS, deployment
+
+EDIT = "/orchestr8/v1/edit"
+WEB = f"{DEPLOYMENTS}/web"
+MERGE = "application/merge-patch+json"
+REVISION = {"deployment.kubernetes.io/revision": "3"}
+
+
+@pytest.fixture
+async def api():
+    api = Api()
+    object.__setattr__(api.deps, "routes", {"edit": edit.answer})
+    await api.made("POST", DEPLOYMENTS, deployment() | {"metadata": {"name": "web", "annotations": REVISION}})
+    return api
+
+
+async def edited(api, old="replicas: 2", new="replicas: 5", path=WEB):
+    opened = await api.made("GET", f"{EDIT}?path={path}")
+    assert old in opened["text"]
+    return opened | {"path": path, "base": opened["text"], "text": opened["text"].replace(old, new)}
+
+
+async def test_what_the_server_sets_is_hidden_and_kept_and_a_dry_run_writes_nothing(api):
+    change, revision = await edited(api), api.store.revision
+    assert not any(word in change["base"] for word in ("uid", "status", "managedFields", "resourceV", "annotations"))
+    assert "uid: " in (await api.made("GET", f"{EDIT}?path={WEB}&whole=true"))["text"]
+    tried = await api.made("POST", f"{EDIT}?dryRun=All", change)
+    assert (tried["before"], tried["after"], api.store.revision) == (change["base"], change["text"], revision)
+    await api.made("POST", EDIT, change)
+    written = await api.made("GET", WEB)
+    assert (written["spec"]["replicas"], written["metadata"]["annotations"]) == (5, REVISION)
+
+
+async def test_a_new_status_is_no_conflict_but_a_new_text_is(api):
+    change = await edited(api)
+    await api.made("PATCH", f"{WEB}/status", {"status": {"replicas": 2}}, content_type=MERGE)
+    await api.made("POST", f"{EDIT}?dryRun=All", change)
+    await api.made("PATCH", WEB, {"spec": {"paused": True}}, content_type=MERGE)
+    assert (await api.call("POST", EDIT, change)).status == 409
+    assert (await api.made("GET", WEB))["spec"]["replicas"] == 2
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        ("replicas: 2", "replicaz: 2", 'unknown field "spec.replicaz"'),
+        ("replicas: 2", "replicas: -1", "spec.replicas"),
+        ("kind: Deployment", "kind: Deployment\nkind: Pod", "line 3: the key 'kind' is given twice"),
+        ("\n  name: web", "\n  name: other", "cannot be changed"),
+        ("\n  name: web", "\n  annotations: [a]\n  name: web", "metadata.annotations"),
+        ("apiVersion: apps/v1", "{apiVersion: v1, kind: Pod, metadata: {}}\n---\napiVersion: apps/v1", "2 objects"),
+    ],
+)
+async def test_a_wrong_text_is_refused_with_words(api, old, new, words):
+    revision, answer = api.store.revision, await api.call("POST", EDIT, await edited(api, old, new))
+    assert answer.status in (400, 422) and words in answer.value["message"] and api.store.revision == revision
+
+
+async def test_a_secret_is_made_and_edited_as_text_by_those_who_may(api):
+    path, viewer = "/api/v1/namespaces/other/secrets/s", ClientCertificate("vera", ("orchestr8:viewers",))
+    text = "\ufeffapiVersion: v1\r\nkind: Secret\r\nmetadata: {name: s}\r\ndata: {word: b3Blbg==, raw: /w==}\r\n"
+    await api.made("POST", EDIT, {"text": text, "namespace": "other"})
+    await api.made("POST", EDIT, await edited(api, "word: open", "word: shut", path))
+    assert (await api.made("GET", path))["data"] == {"word": "c2h1dA==", "raw": "/w=="}
+    assert (await api.call("GET", f"{EDIT}?path={path}", who=viewer)).status == 403
+    assert (await api.call("POST", EDIT, await edited(api), who=viewer)).status == 403
+    assert (await api.call("GET", f"{EDIT}?path={DEPLOYMENTS}")).status == 400

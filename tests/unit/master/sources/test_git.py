@@ -1,0 +1,123 @@
+"""What is read of a repository, with real git on both sides, and what is refused before git sees it."""
+
+import random
+import tempfile
+import threading
+
+import pytest
+
+from orchestr8 import limits
+from orchestr8.errors import BadRequest
+from orchestr8.master.sources import git
+from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
+from tests.git_server import git_server
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    scratch = tmp_path / "scratch"
+    scratch.mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(scratch))
+    with git_server(tmp_path) as made:
+        yield made
+    assert not list(scratch.iterdir())
+
+
+async def failure_of(repository, secret=None, **spec):
+    with pytest.raises(SourceFailure) as caught:
+        await git.read_commit(SourceSpec(url=repository.url, **spec), secret or {}, None)
+    return f"{caught.value.cause}. {caught.value.remedy}"
+
+
+async def test_the_manifests_below_the_path_are_read_and_an_unmoved_branch_is_not_fetched(repository):
+    wanted = {"k8s/a.yaml": b"a\n\n", "k8s/deep/b ü.YML": b"", "k8s/c.json": b"\r\n{}"}
+    others = {"k8s/README.md": b"x", "k8s/.github/ci.yml": b"x", "k8s2/d.yaml": b"x", "*/e.yaml": b"star"}
+    commit = repository.commit(wanted | others, "Open the shop")
+    repository.git("checkout", "-q", "-b", "next")
+    repository.commit({"k8s/a.yaml": b"newer"})
+    spec = SourceSpec(url=repository.url, branch="main", path="k8s")
+    read = await git.read_commit(spec, {}, None)
+    assert (read.id, read.subject, read.files) == (commit, "Open the shop", wanted)
+    fetched, repository.requests = len(repository.requests), []
+    assert await git.read_commit(spec, {}, read) is read
+    assert len(repository.requests) < fetched
+    for path, files in (("k8s/a.yaml", {"k8s/a.yaml": b"newer"}), ("*", {"*/e.yaml": b"star"}), ("--all", {})):
+        assert (await git.read_commit(SourceSpec(url=repository.url, path=path), {}, None)).files == files
+    assert "has no branch nope" in await failure_of(repository, branch="nope")
+
+
+@pytest.mark.parametrize("link", ["k8s", "k8s/more", "k8s/a.yaml"])
+async def test_no_link_is_followed(repository, tmp_path, link):
+    (tmp_path / "outside.yaml").write_text("secret")
+    (repository.folder / link).parent.mkdir(exist_ok=True)
+    (repository.folder / link).symlink_to(tmp_path / "outside.yaml")
+    repository.commit({})
+    assert f"{link} is a link" in await failure_of(repository, path="k8s")
+
+
+async def test_size_and_time_are_bounded(repository, monkeypatch):
+    repository.commit({"k8s/a.yaml": b"#" * 2_000, "film": random.Random(1).randbytes(3 * limits.MIB)})
+    monkeypatch.setattr(limits, "SOURCE_TEXT_BYTES", 1_000)
+    assert "its manifests are more than" in await failure_of(repository)
+    monkeypatch.setattr(limits, "SOURCE_FETCH_BYTES", 2 * limits.MIB)
+    assert "too large: at most 2 MiB" in await failure_of(repository)
+    hung_up = threading.Event()
+    repository.answer = lambda request: (request.rfile.read(), hung_up.set())
+    monkeypatch.setattr(limits, "SOURCE_FETCH_SECONDS", 1)
+    repository.requests.clear()
+    assert "was not read within 1 s" in await failure_of(repository)
+    assert not repository.requests or hung_up.wait(30)  # so the program that git had started is gone too
+
+
+@pytest.mark.parametrize(("status", "words"), [(302, "the address that this leads to"), (500, "error: 500")])
+async def test_a_server_neither_leads_git_elsewhere_nor_gets_its_pages_shown(repository, status, words):
+    def answer(request):
+        request.send_response(status)
+        request.send_header("location", f"{repository.url}/elsewhere")
+        request.send_header("content-type", "text/plain")
+        request.end_headers()
+        request.wfile.write(b"for masters only")
+
+    repository.answer = answer
+    failure = await failure_of(repository)
+    assert words in failure and "masters only" not in failure and len(repository.requests) == 1
+
+
+async def test_a_private_repository_needs_the_right_password_and_authority(tmp_path):
+    with git_server(tmp_path, tls=True) as repository:
+        repository.login, commit = "ann:s3cret", repository.commit({"a.yaml": b"a"})
+        secret = {"username": b"ann", "password": b"s3cret\n", "ca.crt": repository.authority_pem}
+        assert (await git.read_commit(SourceSpec(url=repository.url, secret="s"), secret, None)).id == commit
+        assert "refuses access" in await failure_of(repository, secret | {"password": b"x"})
+        assert "certificate" in await failure_of(repository, {"password": b"s3cret"})
+        assert "Secret s has no password" in await failure_of(repository, {"token": b"x"}, secret="s")
+
+
+async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
+    monkeypatch.setattr(git, "_PROGRAMS", str(tmp_path))
+    assert await failure_of(repository) == "the leading master has no git. apt install git  # on every master"
+
+
+@pytest.mark.parametrize(
+    ("field", "text"),
+    [
+        *(("url", each) for each in ("ext::sh -c id", "file:///etc", "/etc", "--upload-pack=id", "fd::3", "git://h/r")),
+        *(
+            ("url", each)
+            for each in ("ssh://-oProxyCommand=id/r", "-o@h:r", "git@h:-r", "https://h/r\n", "https://h/a b")
+        ),
+        *(("url", each) for each in ("https://ann:s3cret@h/r", "https://s3cret@h/r", "ssh://ann:s3cret@h/r")),
+        *(("branch", each) for each in ("-x", "a..b", "a:b", "*", "a b", "a\n")),
+        *(("path", each) for each in ("../x", "a/../..", "a\0")),
+        ("secret", "../x"),
+    ],
+)
+def test_what_git_could_take_for_more_than_text_is_refused(field, text):
+    with pytest.raises(BadRequest, match=f"^{field}") as caught:
+        checked("shop", SourceSpec(**{"url": "https://h/r", field: text}))
+    assert "s3cret" not in caught.value.message
+
+
+@pytest.mark.parametrize("url", ["https://h:8443/a/b.git", "ssh://git@[::1]:22/~a/b", "git@h.example.com:a/b.git"])
+def test_usual_spellings_are_taken(url):
+    assert checked("shop", SourceSpec(url=url, branch="release/1.2", path="./k8s/", secret="s")).path == "k8s"

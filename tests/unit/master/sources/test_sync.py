@@ -1,0 +1,226 @@
+"""A source from its command to the objects: the real route, leader's loop, git and API, in one process."""
+
+import json
+from functools import partial
+
+import pytest
+import trio
+
+from orchestr8 import limits
+from orchestr8.api.config import ConfigMap, Namespace
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.controllers import loop, registry
+from orchestr8.master.problems.listing import state_problems
+from orchestr8.master.sources import record, route
+from orchestr8.master.sources.git import read_commit
+from orchestr8.master.sources.leader import run_sources
+from tests.git_server import git_server
+from tests.unit.cli.kubectl_comparison import both
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.object_paths import collection_of, role_binding
+from tests.unit.master.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
+
+SOURCES = "/orchestr8/v1/sources"
+SHOP = f"{SOURCES}/default/shop"
+MERGE = "application/merge-patch+json"
+ANN, VIEWER = ClientCertificate("ann", ()), ClientCertificate("vera", ("orchestr8:viewers",))
+
+
+class Leader:
+    def __init__(self, api, repository, nursery):
+        self.api, self.repository, self._nursery, self._term = api, repository, nursery, trio.CancelScope()
+        object.__setattr__(api.deps, "routes", {"sources": route.answer, "wake": route.wake})
+
+    async def start(self):
+        await self.api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
+        self.begin_term()
+        return self
+
+    def begin_term(self):
+        async def lead(term):
+            with term:
+                await run_sources(self.api.store, self.api.deps, read_commit)
+
+        self._term.cancel()
+        self._term = trio.CancelScope()
+        self._nursery.start_soon(lead, self._term)
+
+    async def add(self, name="shop", path="", **how):
+        spec = {"url": self.repository.url, "everySeconds": 3600, "path": path}
+        added = await self.api.made("PUT", f"{SOURCES}/default/{name}?replace", spec, **how)
+        self.webhook = added["webhook"]
+        return await self.finished(name)
+
+    async def sync(self, files=None):
+        if files is not None:
+            self.repository.commit(files)
+        await self.api.made("POST", f"{SHOP}/sync")
+        return await self.finished()
+
+    async def finished(self, name="shop"):
+        store = self.api.store
+        with trio.fail_after(60):
+            async with store.watch(store.revision) as changes:
+                while (
+                    now := record.read(store.view(), record.key_of("default", name))
+                ).status.answered < now.requested:
+                    await anext(changes)
+        return now.status
+
+    def maps(self):
+        return {each.metadata.name: each.data for each in self.api.store.view().list(ConfigMap, "default")}
+
+    def problems(self):
+        found = state_problems(self.api.store.view(), self.api.deps.clock.now())
+        return [each for each in found if each.reason == "SourceFailed"]
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    monkeypatch.setattr(limits, "SOURCE_PAUSE_SECONDS", 0)
+    with git_server(tmp_path) as made:
+        made.commit({"a.yaml": config_map("a", k="1"), "b.yaml": config_map("b", k="1")}, "Open the shop")
+        yield made
+
+
+@pytest.fixture
+async def leader(repository, nursery):
+    return await Leader(Api(), repository, nursery).start()
+
+
+async def test_commits_are_applied_and_pruned_also_by_the_next_leader_and_a_quiet_run_writes_nothing(leader):
+    await leader.api.made("POST", CONFIG_MAPS, config_map("mine"))
+    status = await leader.add()
+    assert (status.commit, status.error) == (leader.repository.git("rev-parse", "HEAD"), "")
+    managers = (await leader.api.made("GET", f"{CONFIG_MAPS}/a"))["metadata"]["managedFields"]
+    assert [(each["manager"], each["operation"]) for each in managers] == [("orchestr8-source/default/shop", "Apply")]
+    leader.begin_term()
+    await leader.sync({"a.yaml": config_map("a", other="2"), "b.yaml": None})
+    assert leader.maps() == {"a": {"other": "2"}, "mine": {}}
+    before = leader.api.store.revision
+    assert not (await leader.sync()).drift
+    assert leader.api.store.revision == before + 2  # the request and its answer
+    await leader.api.made("DELETE", SHOP)
+    assert "a" in leader.maps() and await leader.api.made("GET", SOURCES) == {"items": []}
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({"a.yaml": None}, "has no objects"),
+        ({"a.yaml": b"# nothing\n"}, "has no objects"),
+        ({"c.yaml": b"a: 1\n\tb: 2"}, "c.yaml:2: a tab"),
+        ({"c.yaml": config_map("a")}, "a.yaml:1 has the same object"),
+        ({"c.yaml": config_map("c") | {"kind": "Nope"}}, "stores no Nope"),
+        ({"c.yaml": config_map("c") | {"dta": {}}}, "c.yaml:1: "),
+        ({"c.yaml": config_map("")}, "metadata.name is missing"),
+        (None, "error: 503"),
+    ],
+)
+async def test_nothing_is_pruned_after_a_failed_or_empty_read_and_the_failure_is_a_problem(leader, files, words):
+    good = await leader.add()
+    if files is None:
+        leader.repository.answer = lambda request: request.send_error(503)
+    status = await leader.sync({"b.yaml": None} | (files or {}))
+    assert words in status.error and status.commit == good.commit and set(leader.maps()) == {"a", "b"}
+    (problem,) = leader.problems()
+    assert (problem.hurts, problem.cause, bool(problem.remedy)) == ("source default/shop", status.error, True)
+    leader.repository.answer = None
+    await leader.sync({"a.yaml": config_map("a"), "c.yaml": None})
+    assert set(leader.maps()) == {"a"} and not leader.problems()
+
+
+async def test_drift_is_put_back_and_shown_until_the_next_commit_but_an_autoscaler_keeps_its_replicas(leader):
+    api, target = leader.api, {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    scaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}}
+    leader.repository.commit(
+        {"w.yaml": deployment(), "h.yaml": scaler | {"spec": {"maxReplicas": 9, "scaleTargetRef": target}}}
+    )
+    await leader.add()
+    await api.made("PATCH", f"{CONFIG_MAPS}/a?fieldManager=vi", {"data": {"k": "2", "own": "x"}}, content_type=MERGE)
+    await api.made("DELETE", f"{CONFIG_MAPS}/b")
+    await api.made("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
+    status = await leader.sync()
+    assert [(each.name, each.change) for each in status.drift] == [("a", 'data.k set by "vi"'), ("b", "deleted")]
+    assert leader.maps() == {"a": {"k": "1", "own": "x"}, "b": {"k": "1"}}
+    assert not (await leader.sync({})).drift
+    assert api.store.view().get(Deployment, "default", "web").spec.replicas == 7
+
+
+async def test_a_new_kind_is_waited_for_and_what_holds_data_or_is_anothers_is_not_pruned(leader, nursery):
+    deps, version = leader.api.deps, {"name": "v1", "served": True, "storage": True}
+    wanted = [
+        each for each in registry.controllers(registry.ControllerSettings(), deps.names, None) if "defin" in each.name
+    ]
+    nursery.start_soon(partial(loop.run, wanted, deps.store, deps.store, deps.clock, deps.names))
+    version["schema"] = {"openAPIV3Schema": {"type": "object"}}
+    spec = {"group": "a.io", "scope": "Namespaced", "names": {"kind": "Tea", "plural": "teas"}, "versions": [version]}
+    definition = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "spec": spec}
+    files = {
+        "c.yaml": {"apiVersion": "a.io/v1", "kind": "Tea", "metadata": {"name": "green", "namespace": "tea"}},
+        "d.yaml": definition | {"metadata": {"name": "teas.a.io"}},
+        "e.yaml": {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "tea"}},
+    }
+    leader.repository.commit(files)
+    assert not (await leader.add()).error
+    assert "another source has this object" in (await leader.add("second", "a.yaml")).error
+    await leader.api.made("PATCH", f"{CONFIG_MAPS}/b", {"metadata": {"annotations": None}}, content_type=MERGE)
+    assert len((await leader.sync(dict.fromkeys((*files, "b.yaml")))).objects) == 1
+    assert (await leader.api.made("GET", "/apis/a.io/v1/teas"))["items"] == []
+    assert "b" in leader.maps() and not deps.store.view().get(Namespace, "", "tea").metadata.deletion_timestamp
+
+
+async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_last(leader):
+    api, binding, spec = leader.api, role_binding("ann", "edit"), {"url": leader.repository.url}
+    await api.made("POST", collection_of(binding), binding)
+    await api.made("PUT", f"{SOURCES}/other/theirs", spec | {"path": "none"})
+    for who, method, path in (
+        (ANN, "PUT", "other/x"),
+        (ANN, "GET", "other"),
+        (ANN, "DELETE", "other/theirs"),
+        (VIEWER, "PUT", "default/x"),
+        (VIEWER, "POST", "other/theirs/sync"),
+    ):
+        assert (await api.call(method, f"{SOURCES}/{path}", spec, who=who)).status == 403
+    elsewhere, grant = config_map("c"), role_binding("ann", "admin") | {"apiVersion": "rbac.authorization.k8s.io/v1"}
+    elsewhere["metadata"]["namespace"] = "other"
+    leader.repository.commit({"c.yaml": elsewhere, "d.yaml": grant})
+    status = await leader.add(who=ANN)
+    assert status.error.count('User "ann" cannot patch') == 2 and "can-i" in status.remedy
+    assert set(leader.maps()) == {"a", "b"} and not api.store.view().list(ConfigMap, "other")
+    assert [each["name"] for each in (await api.made("GET", SOURCES, who=ANN))["items"]] == ["shop"]
+    api.deps.trust.use(api.deps.trust.authorities, {"ann": int(api.deps.clock.now().timestamp())})
+    assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
+    api.deps.trust.use(api.deps.trust.authorities, {})  # revocations are forgotten after years
+    assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
+
+
+async def test_a_webhook_needs_its_token_and_only_wakes_the_source(leader):
+    await leader.add()
+    leader.repository.commit({"b.yaml": None})
+    token = leader.webhook.rpartition("=")[2]
+    assert token not in json.dumps(await leader.api.made("GET", "/api/v1/configmaps"))
+    for wrong in (leader.webhook[:-1], leader.webhook.replace("shop", "none"), "/orchestr8/v1/wake/"):
+        assert (await leader.api.call("POST", wrong, who=None)).status == 403
+    assert (await leader.api.call("POST", leader.webhook, {"url": "https://elsewhere/r"}, who=None)).status == 202
+    await leader.finished()
+    assert set(leader.maps()) == {"a"}
+
+
+async def test_the_command_line_adds_lists_runs_and_removes(repository, tmp_path, nursery):
+    async with both(tmp_path) as two:
+        leader = await Leader(two.ours, repository, nursery).start()
+        added = await two.cli("source", "add", repository.url, "--branch", "main", "--every", "1h")
+        assert "(Open the shop): 2 objects" in added.stdout and "/wake/default/shop?token=" in added.stdout
+        assert "--replace" in (await two.cli("source", "add", repository.url)).output
+        assert "everySeconds" in (await two.cli("source", "add", repository.url, "--every", "1s")).output
+        await leader.api.made("DELETE", f"{CONFIG_MAPS}/b")
+        assert (await two.cli("source", "sync", "shop")).exit_code == 0
+        repository.commit({"c.yaml": b"["})
+        failed = await two.cli("source", "sync", "shop")
+        assert failed.exit_code == 1 and "c.yaml:2" in failed.stderr
+        listed = (await two.cli("source", "list")).stdout
+        assert "Failed" in listed and "c.yaml:2" in listed and "configmap/b: deleted; put back" in listed
+        assert "stays: 2 objects" in (await two.cli("source", "remove", "shop")).stdout
+        assert (await two.cli("source", "sync", "shop")).exit_code == 3
