@@ -3,8 +3,11 @@
 import json
 from collections import Counter
 
+import pytest
+
 from tests.cluster.api import is_live, until
 from tests.cluster.manifests import container, deployment, service
+from tests.cluster.space import space as new_space
 
 QUICK = [container("trap exit TERM; sleep 1000000 & wait")]
 
@@ -25,6 +28,12 @@ def foreseen(cluster, space, *question):
         counts[app, pod["fromNode"]] -= bool(pod["fromNode"])
         counts[app, pod["node"]] += 1
     return outcome, +counts
+
+
+@pytest.fixture
+def space(cluster):
+    with new_space(cluster.api, "whatif") as made:
+        yield made
 
 
 def test_more_replicas_and_a_drain_go_as_foreseen(cluster, space):

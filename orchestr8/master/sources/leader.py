@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -34,12 +35,13 @@ async def run_sources(leadership: TransactionProposer, deps: ApiDeps, read_commi
     """Keep a task for each source, until cancelled. One that is removed or added anew is stopped at once."""
     tasks: dict[str, _Task] = {}  # by the source's id
     running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
+    turns = WeakValueDictionary[str, trio.Lock]()  # slow servers of one namespace take one place, not all
 
     async def follow(source: Source, task: _Task) -> None:
         runner = _Runner(leadership, deps, source, read_commit)
         with task.scope:
             while True:
-                async with running:
+                async with turns.setdefault(source.namespace, trio.Lock()), running:
                     await runner.run_once()
                 await trio.sleep(limits.SOURCE_PAUSE_SECONDS)
                 task.woken = trio.Event()

@@ -37,7 +37,7 @@ _NEVER_PRUNED = (*_FIRST, "PersistentVolume", "PersistentVolumeClaim")  # with t
 _DRIFTS_KEPT = 20
 _ERRORS_SHOWN, _ERROR_CHARS = 3, 400
 _SERVED_SECONDS, _LOOK_SECONDS = 5.0, 0.1
-_MEND = "git push  # a commit that mends it"
+_MEND = "push a commit that mends it"
 
 SaveObjects = Callable[[tuple[AppliedObject, ...]], Awaitable[None]]
 
@@ -148,8 +148,7 @@ class Synchronizer:
             if before is not None and self._digests.get(each.target.key) == _digest(before):
                 continue
             try:
-                self._check_unclaimed(each, before)
-                change = await self._apply(each)
+                change = await self._apply(each, before)
             except (Refused, BadRequest) as refusal:
                 errors.append(f"{each.where}: {refusal.message}")
                 continue
@@ -169,7 +168,7 @@ class Synchronizer:
             if other is not None and placed.name in other.status.objects:
                 raise BadRequest("another source has this object: take it out of one of them")
 
-    async def _apply(self, placed: _Placed) -> str:
+    async def _apply(self, placed: _Placed, live: Document | None) -> str:
         """Apply one object, and return which of its fields others had set. An autoscaler keeps the replicas."""
         target, document, manager = placed.target, placed.document, f"orchestr8-source/{self._source.full_name}"
         try:
@@ -180,6 +179,7 @@ class Synchronizer:
             causes = refusal.causes
         else:
             return ""
+        self._check_unclaimed(placed, live)
         view = self._deps.store.view()
         if any(each.field == ".spec.replicas" for each in causes) and is_autoscaled(view, target):
             document = {
@@ -224,7 +224,9 @@ def _parse(commit: Commit, path: str) -> list[Manifest]:
         raise SourceFailure(f"commit {commit.id[:7]}: {error.message[:_ERROR_CHARS]}", _MEND) from error
     if not 0 < len(manifests) <= limits.SOURCE_OBJECTS:
         cause = f"commit {commit.id[:7]} has {len(manifests) or 'no'} objects in {path or 'any folder'}"
-        raise SourceFailure(f"{cause}, so nothing is changed", f"git push  # 1 to {limits.SOURCE_OBJECTS} objects")
+        raise SourceFailure(
+            f"{cause}, so nothing is changed", f"push a commit with 1 to {limits.SOURCE_OBJECTS} objects"
+        )
     return manifests
 
 

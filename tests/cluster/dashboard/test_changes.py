@@ -35,7 +35,6 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     expect(page.locator(".diff .added")).to_have_text("+   replicas: 2")
     expect(page.locator(".outcome")).to_contain_text("2 pods would start")
     assert shop.get("Deployment", "edited")["spec"]["replicas"] == 0
-    tab.screenshot("edit")
 
     retype(page, "replicas: 2", "replicas: 1")
     mine = area.input_value()
@@ -104,7 +103,6 @@ def test_each_question_is_answered_for_those_who_may_ask_it(shop, visit):
     expect(outcome.get_by_role("row").filter(has_text="shop/supposed-")).to_contain_text("finds no node")
     expect(page.locator(".page-command")).to_contain_text("orchestr8 whatif drain w1")
     tab.check_accessibility()
-    tab.screenshot("whatif")
     page.get_by_label("Suppose that").select_option("apply")
     page.get_by_label("Manifest").fill('{"apiVersion": "v1", "kind": "<img src=x>\u202e", "metadata": {"name": "a"}}')
     press(page, "Show what would happen")
@@ -154,7 +152,6 @@ def test_a_member_adds_a_source_and_sees_its_commit_drift_and_error(cluster, sho
         press(card, "Sync now")
         expect(card).to_contain_text("k8s/menu.yaml:2: a tab")
         tab.check_accessibility()
-        tab.screenshot("sources")
 
         viewer = visit("viewer", "problems").page
         viewer.get_by_role("link", name="shop/menu").click()

@@ -36,6 +36,7 @@ class EditForm {
   area = h("textarea", { rows: 22, wrap: "off", spellcheck: false, autocapitalize: "off", oninput: () => this.typed() });
   hint = h("div");
   errors = h("div", { role: "alert" });
+  versions = h("div");
   panel = h("div", { class: "stack", tabindex: -1 });
 
   constructor(path, namespace, onSaved) {
@@ -53,7 +54,7 @@ class EditForm {
       this.show(opened, opened.text);
       this.area.focus();
     };
-    this.reviewButton = action("Review", { need, primary: true, run: () => this.attempt(() => this.review()) });
+    this.reviewButton = action("Review", { need, run: () => this.attempt(() => this.review()) });
     this.saveButton = action(this.path ? "Save" : "Create", { need, primary: true, run: () => this.attempt(() => this.save()) });
     this.area.readOnly = Boolean(refusal);
     this.show(draft ? draft.base : opened, draft ? draft.text : opened.text);
@@ -70,7 +71,8 @@ class EditForm {
       this.hint,
       h("div", { class: "sides" }, field("YAML", this.area, about), this.panel),
       this.errors,
-      h("div", { class: "row end" }, close, this.reviewButton, this.saveButton),
+      h("div", { class: "row" }, this.reviewButton, close),
+      this.versions,
     );
   }
 
@@ -85,7 +87,7 @@ class EditForm {
 
   typed() {
     this.keepDraft(this.area.value === this.base.text ? null : { base: this.base, text: this.area.value });
-    this.offer(null);
+    fill(this.versions);
     fill(this.panel, h("p", { class: "empty" }, "Review shows the difference and what it would do. Nothing is written before."));
   }
 
@@ -101,12 +103,6 @@ class EditForm {
     } catch {
       secretDrafts.set(this.draftKey, draft); // the storage is full
     }
-  }
-
-  /** Offers to save a text that was reviewed, or with null to review. */
-  offer(reviewed) {
-    this.reviewed = reviewed;
-    [this.reviewButton.hidden, this.saveButton.hidden] = [reviewed !== null, reviewed === null];
   }
 
   send(text, query = "") {
@@ -138,8 +134,9 @@ class EditForm {
       warnings.map((warning) => notice("warn", warning)),
       h("h2", "What would happen"),
       outcome,
+      before !== after && h("div", { class: "row end" }, this.saveButton),
     );
-    this.offer(before === after ? null : text);
+    this.reviewed = text;
     this.panel.focus();
   }
 
@@ -163,7 +160,7 @@ class EditForm {
     };
     const version = (label, text) =>
       h("div", { class: "field" }, h("h3", label), h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text));
-    this.offer(null);
+    fill(this.versions, h("div", { class: "versions" }, version("As you opened it", this.base.text), version("As it is now", theirs.text), version("Yours", mine)));
     fill(
       this.panel,
       notice("warn", "Somebody has changed this object since you opened it. Nothing was written, and your text is kept."),
@@ -171,7 +168,6 @@ class EditForm {
       diffView(this.base.text, theirs.text, { label: "Their change" }),
       both === null && h("p", "You have changed the same lines. If you keep your text, the review shows what it would undo."),
       h("div", { class: "row" }, both !== null && choice("Merge both changes", both), choice("Keep my text", mine)),
-      h("div", { class: "versions" }, version("As you opened it", this.base.text), version("As it is now", theirs.text), version("Yours", mine)),
     );
     this.panel.focus();
   }

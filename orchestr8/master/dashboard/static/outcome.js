@@ -48,7 +48,7 @@ function finding(tone, words, reason, more) {
 /** Returns each reason once for all pods of a workload, with what would make them fit. */
 function reasons(pods) {
   return grouped(pods.filter(({ reason }) => reason), ({ owner, reason }) => [owner, reason]).map((pod) => {
-    const remedies = pod.remedies.length > 0 && h("p", h("strong", "Would fit if "), pod.remedies.join(", or "));
+    const remedies = pod.remedies.length > 0 && h("p", h("strong", "Would fit if: "), pod.remedies.join(", or "));
     return finding(FATES[pod.fate][0], `${pod.owner}: ${pod.count} ${pod.count > 1 ? "pods" : "pod"}`, pod.reason, remedies);
   });
 }

@@ -52,7 +52,7 @@ function card(problem, buttons) {
 
 function whom({ subject: { kind, namespace, name }, hurts }) {
   if (kind === "master") return h("a", { href: href("masters") }, hurts);
-  return name && kindOf(kind) ? objectLink(kind, namespace, name, hurts) : hurts;
+  return name && (kindOf(kind) || kind === "source") ? objectLink(kind, namespace, name, hurts) : hurts;
 }
 
 /** Returns the way to do here what the remedy does on the command line, if there is one. */
