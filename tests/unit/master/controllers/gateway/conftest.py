@@ -10,7 +10,7 @@ import pytest
 
 from tests.haproxy import Echoes, running_proxy
 from tests.ports import free_port
-from tests.unit.master.controllers.gateway.lab import POOL, Lab
+from tests.unit.master.controllers.gateway.lab import POOL, running_lab
 from tests.unit.master.controllers.gateway.manifests import authorities, core, tls_secret
 from tests.unit.master.controllers.proxy.routes import TRUST, certificate
 
@@ -35,8 +35,7 @@ def echoes():
 
 @pytest.fixture(scope="package")
 def shared_lab(tmp_path_factory, echoes):
-    with running_proxy(tmp_path_factory.mktemp("proxy")) as proxy:
-        lab = Lab(proxy)
+    with running_proxy(tmp_path_factory.mktemp("proxy")) as proxy, running_lab(proxy) as lab:
         lab.configure(gateway={"enabled": True}, loadBalancer=POOL)
         for name in ("v1", "v2", "v3", "other/far"):
             address, called = own_address(), name.rpartition("/")[2]

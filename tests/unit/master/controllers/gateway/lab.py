@@ -10,12 +10,13 @@ import dataclasses
 import io
 import random
 import tarfile
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
 
 import msgspec
-import trio
 import trio.testing
+from anyio.from_thread import start_blocking_portal
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_FEATURE
 from orchestr8.api.cluster.node import NodeAddress
@@ -59,9 +60,10 @@ def path(kind, name=""):
 
 
 class Lab:
-    def __init__(self, proxy=None):
-        self.proxy = proxy
-        self._clock = trio.testing.MockClock()
+    """Is called without trio; the API runs in the thread of ``portal``, on ``clock``."""
+
+    def __init__(self, portal, clock, proxy):
+        self.portal, self._clock, self.proxy = portal, clock, proxy
         self.api = self.run(_api)
         self._names = NameGenerator(random.Random(2))
         every = controllers(ControllerSettings(service_cidr=_SERVICES), self._names, FailureDetector(self, 0.0))
@@ -86,7 +88,7 @@ class Lab:
         return self._clock.current_time()
 
     def run(self, function, *arguments, **more):
-        return trio.run(partial(function, *arguments, **more), clock=self._clock)
+        return self.portal.call(partial(function, *arguments, **more))
 
     def get(self, kind, name):
         return self.run(self.api.made, "GET", path(kind, name))
@@ -124,6 +126,9 @@ class Lab:
 
     def settle(self):
         """Run the controllers until no change wakes one."""
+        self.run(self._settle)
+
+    def _settle(self):
         store = self.api.store
         for _ in range(30):
             self._start_pods()
@@ -248,6 +253,13 @@ class Lab:
         except OSError:
             return "closed"
         return answer.backend or str(answer.status)
+
+
+@contextmanager
+def running_lab(proxy=None):
+    clock = trio.testing.MockClock()
+    with start_blocking_portal("trio", {"clock": clock}) as portal:
+        yield Lab(portal, clock, proxy)
 
 
 async def _api():

@@ -24,11 +24,11 @@ CHANGED = {"set": "new", "add": "first,more", "gone": None, "kept": "same"}
 ORIGIN = "access-control-allow-origin"
 
 
-def redirect(path, **to):
+def redirect(path, /, **to):
     return rule([], path, filters=[filter_of("RequestRedirect", **to)])
 
 
-def rewrite(path, **to):
+def rewrite(path, /, **to):
     return rule("v1", path, filters=[filter_of("URLRewrite", **to)])
 
 
