@@ -26,7 +26,7 @@ from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.ageing import version_skew
 from orchestr8.master.problems.listing import state_problems
-from orchestr8.master.problems.masters import Replication, master_problems, state_differs
+from orchestr8.master.problems.masters import Replication, master_problems, silent_seconds, state_differs
 from orchestr8.master.upgrade import record
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
@@ -59,7 +59,7 @@ def cluster_status(
     ``quorum``: this master hears a leader, or leads a majority; without it ``revision`` may be old. ``progress``: what
     the leader reports of the others, None if it could not be asked. Without ``now`` nothing has aged.
     ``measured``: the problems that are in no state, such as those of clocks and backups. ``first_seen``: by id, since
-    when each problem is known that does not tell itself; one that is not in it has just begun.
+    when each problem is known that does not tell itself; one that is not in it is seen for the first time.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
     nodes = [_node(node, (uses or {}).get(node.metadata.name)) for node in stored_nodes]
@@ -68,8 +68,10 @@ def cluster_status(
     found = worst_first([*of_masters, *measured, *state_problems(view, now), *version_skew(view, raft.versions)])
     problems = by_id([*alarms, *found])
     if first_seen is not None:
-        undated = ((id_, each) for id_, each in problems.items() if each.since is None)
-        problems |= {id_: msgspec.structs.replace(each, since=first_seen.get(id_, now)) for id_, each in undated}
+        for id_, each in problems.items():
+            if each.since is None:
+                since = first_seen.get(id_) or now - dt.timedelta(seconds=silent_seconds(each, raft, progress))
+                problems[id_] = msgspec.structs.replace(each, since=since)
     upgrade = record.read(view)[0]
     return {
         **master_list(raft, members, progress),

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from orchestr8.addresses import Address, Network, is_of_one_host, parse_address, parse_network
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.reservations import API_SERVICE
-from orchestr8.api.network.service import EndpointSlice
+from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.store.view import View
 
 OF_A_HOST = "an address of one of the cluster's hosts"
@@ -48,7 +48,7 @@ def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> 
     for text in (*masters, *of_nodes, *of_api):
         with contextlib.suppress(ValueError):
             hosts.add(parse_address(text))
-    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs)):
+    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *_of_services(view)):
         with contextlib.suppress(ValueError):
             networks.add(parse_network(text, strict=False))
     return Guard(frozenset(hosts), tuple(networks))
@@ -56,6 +56,14 @@ def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> 
 
 def refusal_text(what: str) -> str:
     return f"url: it leads to {what}, which only a channel of the whole cluster may call"
+
+
+def _of_services(view: View) -> Iterator[str]:
+    """Yield the addresses of Services that lie outside of their IPv4 range."""
+    for service in view.list(Service):
+        yield from (each for each in service.spec.cluster_ips if ":" in each)
+        yield from service.spec.external_ips
+        yield from (each.ip for each in service.status.load_balancer.ingress if each.ip)
 
 
 def _unwrapped(address: Address) -> Address:

@@ -38,6 +38,13 @@ def master_problems(raft: RaftStatus, members: Members, progress: Replication, q
         yield _of_cluster("EvenVoters", f"{voters} masters vote, which is no safer than {voters - 1}", remedy)
 
 
+def silent_seconds(problem: Problem, raft: RaftStatus, progress: Replication) -> float:
+    """Return for how long a master, or the quorum, has been missing; 0 for other problems and if nobody knows."""
+    if problem.reason == "MasterAway" and progress is not None and problem.subject.name in progress:
+        return progress[problem.subject.name].silent_seconds or 0.0
+    return (raft.last_contact_seconds or 0.0) if problem.reason == "NoQuorum" else 0.0
+
+
 def no_quorum() -> Problem:
     remedy = (
         "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on the one that"

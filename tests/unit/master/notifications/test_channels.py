@@ -91,14 +91,17 @@ def test_a_channel_that_is_unusable_or_beyond_the_limit_is_a_problem_of_its_name
     [
         ("special", "127.9.9.9 ::1 0.0.0.0 0.1.2.3 :: 169.254.1.1 fe80::1 224.0.0.1 ::ffff:127.0.0.1 64:ff9b::7f00:1"),
         ("hosts", "192.0.2.1 192.0.2.11 198.51.100.11 ::ffff:192.0.2.1 2002:c000:201::"),
-        ("pod or Service", "10.70.3.4 10.96.0.1 fd70::5"),
+        ("pod or Service", "10.70.3.4 10.96.0.1 fd70::5 fd96::7 203.0.113.7"),
         ("", "192.0.2.99 10.1.2.3 2001:db8::1"),
     ],
 )
 def test_a_namespace_cannot_lead_a_master_into_the_cluster(what, addresses):
     own = [{"type": "InternalIP", "address": "192.0.2.11"}, {"type": "ExternalIP", "address": "198.51.100.11"}]
     node = made("Node", "w1", spec={"podCIDRs": ["fd70::/64"]}, status={"addresses": own})
-    guard = cluster_guard(holding(node), ["m1", "192.0.2.1"], ["10.70.0.0/16", "10.96.0.0/16"])
+    served = made(
+        "Service", spec={"clusterIPs": ["fd96::7"]}, status={"loadBalancer": {"ingress": [{"ip": "203.0.113.7"}]}}
+    )
+    guard = cluster_guard(holding(node, served), ["m1", "192.0.2.1"], ["10.70.0.0/16", "10.96.0.0/16"])
     for address in addresses.split():
         refusal = guard.refusal(parse_address(address))
         assert what in refusal and bool(what) == bool(refusal), address

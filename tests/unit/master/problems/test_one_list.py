@@ -25,6 +25,7 @@ from orchestr8.master.status import cluster_status
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.problems import Problem, by_id
+from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.files.disk import DiskSpace
 from orchestr8.worker.network.host.problems import HostNetworkFacts, RequiredPort, find_problems
 from tests.simulation.cluster.world import world_of
@@ -103,6 +104,15 @@ def test_each_trouble_is_listed_with_all_its_parts_and_the_same_everywhere():
     named = [each.labels for each in samples(series.text()) if each.name == "orchestr8_problem"]
     assert {each["reason"]: each["hurts"] for each in named} == WHOM
     assert list(next_notice(Record(), by_id(listed), {}, now).opened) == [each["id"] for each in status["problems"]]
+
+
+def test_a_missing_master_or_quorum_is_dated_by_its_silence_even_if_nobody_has_asked():
+    for raft, progress in (
+        (LEADER, ALL_THERE | {"m3": FollowerProgress(0, False, 600.0)}),
+        (dataclasses.replace(LEADER, connected=(), last_contact_seconds=600.0), None),
+    ):
+        (line,) = cluster_status(raft, MEMBERS, progress, holding(), now=NOW, first_seen={})["warnings"]
+        assert ", for 10 m. Next" in line
 
 
 async def test_a_nodes_clock_is_judged_by_the_time_of_its_usage(autojump_clock):

@@ -1,0 +1,30 @@
+"""`orchestr8 notify` sends what was typed, and says what to do when it is refused."""
+
+from __future__ import annotations
+
+from tests.unit.cli import api_server
+
+PATH = "/orchestr8/v1/notifications"
+
+
+def test_a_password_comes_from_standard_input_and_the_cluster_is_meant_without_a_namespace(cli, api, monkeypatch):
+    sent = []
+    monkeypatch.setattr(api, "answer", lambda method, target, body, *_: (sent.append((target, body)), (201, {}))[1])
+    cli.ok("notify add ops smtps://mail --to a@x --to b@x --from c@x --username jo --password-file -", "s3cret\n")
+    cli.ok("notify add chat - -n shop", "https://chat/KEY\n")
+    (of_cluster, mail), (of_shop, hook) = sent
+    assert (of_cluster, of_shop) == (f"{PATH}/kube-system/ops", f"{PATH}/shop/chat")
+    assert all(each in str(mail) for each in ("a@x,b@x", "s3cret")) and "https://chat/KEY" in str(hook)
+
+
+def test_refusals_say_what_to_do(cli, api):
+    test = ("POST", f"{PATH}/kube-system/chat/test")
+    for answer, words in (
+        ((200, {"master": "m1", "error": "it answers with the status 404"}), "m1 could not send to channel chat: it"),
+        ((403, api_server.status(403, "Forbidden", "no")), "add -n NAMESPACE"),
+        ((404, api_server.status(404, "NotFound", "the server could not find the requested resource")), "upgrade"),
+    ):
+        api.canned[test] = answer
+        result = cli("notify test chat")
+        assert result.exit_code != 0 and words in result.stderr
+    assert "stands before the URL" in cli("notify add https://chat/KEY chat").stderr
