@@ -53,7 +53,7 @@ _TABLE: dict[str, tuple[int, str]] = {
     errors.OutcomeUnknown.code: (8, "it may or may not have been done: look with `orchestr8 get` before you repeat it"),
     errors.BadRequest.code: (FAILED, ""),
     errors.Invalid.code: (INVALID_MANIFEST, ""),
-    "InvalidManifest": (INVALID_MANIFEST, ""),  # client/manifests.py
+    "InvalidManifest": (INVALID_MANIFEST, ""),  # api/manifest_text.py
     errors.LimitExceeded.code: (FAILED, ""),
     errors.StorageFull.code: (FAILED, ""),
     errors.ConfigError.code: (2, ""),
@@ -92,6 +92,8 @@ def failure(error: Orchestr8Error, *, where: str = "", of_api: bool = True) -> F
 
 def _list_hint(error: Orchestr8Error) -> str:
     """Return the command that lists what exists, for an answer such as ``pods "web" not found``."""
+    if error.message == "the server could not find the requested resource":
+        return "the master may be older than this program: orchestr8 version"
     kind, quote, _ = error.message.partition(' "')
     is_kind = isinstance(error, NotFound) and quote and kind.replace(".", "").isalnum()
     return f"see which there are: orchestr8 get {kind} -A" if is_kind else ""

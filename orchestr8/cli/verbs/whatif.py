@@ -11,12 +11,12 @@ import click
 from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.evictions import WHATIF
-from orchestr8.cli.failures import CHECK_FAILED, Failure
+from orchestr8.cli.failures import CHECK_FAILED
 from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client import manifests
 from orchestr8.client.manifests import Manifest
-from orchestr8.errors import NotFound, Orchestr8Error
+from orchestr8.errors import Orchestr8Error
 from orchestr8.terminal_text import sanitized
 
 Document = dict[str, Any]
@@ -91,7 +91,7 @@ def _as_applied(cluster: Cluster, manifest: Manifest) -> Document:
         applied = apply_manifest(cluster.api, placed, dry_run=True) if manifest.name else None
     except Orchestr8Error:  # an earlier object may mend that; else the answer has the refusal
         return placed.document
-    return placed.document if applied is None or applied.verb == "created" else applied.value
+    return placed.document if applied is None or applied.verb == "created" else output.without_managers(applied.value)
 
 
 def _names(words: Sequence[str]) -> list[str]:
@@ -99,12 +99,7 @@ def _names(words: Sequence[str]) -> list[str]:
 
 
 def _ask(cluster: Cluster, question: Document, output_format: str | None) -> None:
-    try:
-        outcome = cluster.api.request("POST", WHATIF, question).json()
-    except NotFound as error:
-        if "could not find the requested resource" not in error.message:
-            raise
-        raise Failure(f"{cluster.api.server} has a version without whatif", "orchestr8 upgrade") from error
+    outcome = cluster.api.request("POST", WHATIF, question).json()
     if output_format:
         output.show_object(outcome, output_format)
     else:

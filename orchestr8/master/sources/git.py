@@ -202,6 +202,9 @@ def _failure(errors: str) -> SourceFailure:
         return SourceFailure(
             "the server refuses access", "orchestr8 source add --help  # name a Secret that it accepts"
         )
+    if "Host key verification failed" in errors:
+        remedy = "put the server's key, as `ssh-keyscan HOST` prints it, into known_hosts, once you know it to be right"
+        return SourceFailure("the server's key is not among the Secret's known_hosts", remedy)
     if re.search(r"error: 30\d", said):
         return SourceFailure(
             f"git: {said}", "add the source with the address that this leads to, which may end in .git"

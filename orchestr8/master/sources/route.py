@@ -90,7 +90,7 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
             most = f"{limits.SOURCES_PER_NAMESPACE} sources in a namespace and {limits.SOURCES} in all"
             raise LimitExceeded(f"there may be {most}: remove one first")
         if before is not None and not call.request.query.flag("replace"):
-            raise AlreadyExists(f'source "{name}" already exists: give another name, or replace it (--replace)')
+            raise Conflict(f'source "{name}" already exists: give another name, or replace it (--replace)')
         return Source(
             namespace=namespace,
             name=name,
@@ -131,7 +131,7 @@ async def _change(deps: ApiDeps, namespace: str, name: str, change: Callable[[So
 
 def _existing(source: Source | None, namespace: str, name: str) -> Source:
     if source is None:
-        raise NotFound(f'source "{name}" not found in namespace "{namespace}": `orchestr8 source list` shows all')
+        raise NotFound(f'there is no source "{name}" in namespace "{namespace}": see `orchestr8 source list -A`')
     return source
 
 

@@ -80,12 +80,14 @@ class ObjectOutcome(msgspec.Struct, frozen=True):
 class Findings:
     """Holds what was noticed while the question was put to the copy. Pods are named by their uids.
 
-    ``held``: pods that should leave their nodes, and may not have. ``paralysis``: why nothing would be replaced.
+    ``evicted``: by a drain that has yet to be typed. ``held``: pods that should leave their nodes, and may not have.
+    ``paralysis``: why nothing would be replaced.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
     budgets: dict[tuple[str, str], BudgetOutcome] = field(default_factory=dict)
     waits: dict[str, str] = field(default_factory=dict)
+    evicted: set[str] = field(default_factory=set)
     held: dict[str, Pod] = field(default_factory=dict)
     paralysis: str = ""
     notes: list[str] = field(default_factory=list)
@@ -138,6 +140,7 @@ async def describe(trial: Trial, findings: Findings, may_read: MayRead, without:
     }
     counts = {("pod", words): fates[fate] for fate, words in _FATES.items()} | harms
     parts = [f"{n} {noun}{'s' * (n > 1)} {words}" for (noun, words), n in counts.items() if n]
+    are_pods_harmed = any(each.fate in ("waits", "stays") or (each.fate == "ends" and each.reason) for each in pods)
     notes = list(findings.notes)
     if not findings.is_complete:
         notes.insert(0, "This is more than a master works out at once: the answer shows how far it came. Ask for less")
@@ -145,7 +148,7 @@ async def describe(trial: Trial, findings: Findings, may_read: MayRead, without:
         notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
     return Outcome(
         summary=", ".join(parts) or "No pod would be affected",
-        harmful=any((*harms.values(), fates["waits"], fates["stays"], findings.paralysis, not findings.is_complete)),
+        harmful=any((*harms.values(), are_pods_harmed, findings.paralysis, not findings.is_complete)),
         complete=findings.is_complete,
         partial=not may_read("Pod", "", ""),
         notes=notes,
@@ -205,9 +208,9 @@ def _pod_outcome(
     if new is None:
         is_there = _in(trial.view(), shown) is not None
         is_stuck = is_there and (meta.uid in findings.held or shown.spec.node_name in trial.lost_nodes)
-        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _why_ended(shown))
+        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _loss(shown, findings))
     elif new.spec.node_name:
-        fate, reason = "moves" if old is not None else "starts", _preemption(old) if old is not None else ""
+        fate, reason = "moves" if old is not None else "starts", _loss(old, findings) if old is not None else ""
     else:
         fate, reason, hints = "waits", _why_unplaced(new), explain(new)
     is_generated = meta.generate_name and trial.before.stored("Pod", meta.namespace, meta.name) is None
@@ -237,14 +240,15 @@ def _why_stuck(pod: Pod, findings: Findings) -> str:
     return "it tolerates a lost node for more than five minutes"
 
 
-def _why_ended(pod: Pod) -> str:
-    unowned = "no controller makes it again" if controller_of(pod) is None else ""
-    return "; ".join(filter(None, (_preemption(pod), unowned)))
-
-
-def _preemption(pod: Pod) -> str:
-    condition = find_condition(pod, "DisruptionTarget")
-    return str(condition.message) if condition is not None and condition.reason == "PreemptionByScheduler" else ""
+def _loss(pod: Pod, findings: Findings) -> str:
+    """Say what is remarkable about the end of a pod, if anything is."""
+    condition, is_evicted = find_condition(pod, "DisruptionTarget"), pod.metadata.uid in findings.evicted
+    remarks = [condition.message] if condition is not None and condition.reason == "PreemptionByScheduler" else []
+    if controller_of(pod) is None:
+        remarks.append("no controller makes it again" + ", so the drain needs --force" * is_evicted)
+    if is_evicted and any(volume.empty_dir is not None for volume in pod.spec.volumes):
+        remarks.append("its emptyDir is lost, so the drain needs --delete-emptydir-data")
+    return "; ".join(remarks)
 
 
 def _why_unplaced(pod: Pod) -> str:

@@ -80,6 +80,7 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Findi
         await client.request("PATCH", target, {"spec": {"unschedulable": True}}, MERGE_PATCH)
     for name in question.nodes:
         pods = [pod for pod in trial.view().pods_on(name) if _is_drained(pod, question)]
+        findings.evicted.update(pod.metadata.uid for pod in pods if question.pods is None)
         has_waited = False
         while pods:
             refused = await _evict(trial, client, pods, findings)

@@ -88,7 +88,7 @@ def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
     for name in names:
         call.require(_right("Node", "", name))
         if deps.store.view().stored("Node", "", name) is None:
-            raise NotFound(f'nodes "{name}" not found: `orchestr8 get nodes` lists them')
+            raise NotFound(f'nodes "{name}" not found')
 
 
 def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
@@ -101,7 +101,7 @@ def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
         if _may_read(call, kind, namespace, name) and deps.store.view().stored(kind, namespace, name) is not None:
             return ResourceTarget(kinds.by_name(kind), namespace, name)
     call.require(_right(candidates[0], namespace, name))
-    raise NotFound(f'{question.kind or "workload"} "{name}" not found in namespace "{namespace}"')
+    raise NotFound(f'there is no {question.kind or "workload with replicas"} "{name}" in namespace "{namespace}"')
 
 
 def _may_read(call: Call, kind: str, namespace: str, name: str) -> bool:

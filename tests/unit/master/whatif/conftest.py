@@ -11,7 +11,9 @@ import pytest
 import trio
 
 from orchestr8.api.fields import change
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod, PodCondition
+from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
@@ -61,7 +63,8 @@ class Live(Api):
 
     def add_nodes(self, *names, **how):
         for name in names:
-            self.store.put(node(name, labels={"kubernetes.io/hostname": name}, **how))
+            made = node(name, labels={"kubernetes.io/hostname": name}, **how)
+            self.store.put(with_metadata(made, annotations={VOLUMES_PATH: "/volumes"}))
 
     async def create(self, *documents, namespace="default"):
         for document in documents:

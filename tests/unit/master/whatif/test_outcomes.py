@@ -58,12 +58,31 @@ async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live,
     waiting, bare = outcome["pods"][:2]
     assert "2 Insufficient cpu" in waiting["reason"]
     assert waiting["remedies"] and all("w1" not in each and "cpu" in each for each in waiting["remedies"])
-    assert (bare["name"], bare["reason"]) == ("bare", "no controller makes it again")
+    assert (bare["name"], bare["reason"]) == ("bare", "no controller makes it again, so the drain needs --force")
     assert [tuple(each.values()) for each in outcome["services"]] == [("default", "db", 1, 1), ("default", "web", 3, 2)]
     assert outcome["harmful"] and outcome["complete"] and not outcome["partial"]
     foreseen = live.foreseen(outcome)
     await really_drain(live, "w1")
     assert live.placement() == foreseen
+
+
+async def test_a_drain_says_what_becomes_of_data_and_of_jobs(live, autojump_clock):
+    live.add_nodes("w1")
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claims = {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]}
+    job = {"kind": "Job", "metadata": {"name": "job"}, "spec": {"activeDeadlineSeconds": 99}}
+    job["spec"]["template"] = {"spec": samples.pod(restartPolicy="Never")["spec"]}
+    cache = workload("cache", 1, volumes=[{"name": "tmp", "emptyDir": {}}])
+    await live.create(workload("db", 1, kind="StatefulSet", spec=claims), cache, job)
+    live.add_nodes("w2")
+    await live.rest()
+    outcome = await live.whatif("drain", nodes=["w1"])
+    assert fates(outcome) == [("cache", "moves", "w2"), ("db", "waits", ""), ("job", "moves", "w2")]
+    assert outcome["pods"][0]["remedies"] == ["the pod's data were on w2 (orchestr8 volume move)"]
+    assert outcome["pods"][0]["reason"].endswith(
+        "1 node(s) had volume node affinity conflict, 1 node(s) were unschedulable."
+    )
+    assert "--delete-emptydir-data" in outcome["pods"][1]["reason"]
 
 
 @pytest.mark.parametrize(("needed", "room", "moved"), [(1, "4", 3), (2, "4", 3), (3, "4", 0), (2, "1", 1)])
@@ -190,10 +209,10 @@ async def test_the_answer_has_only_what_the_caller_may_read_and_write(live, auto
 @pytest.mark.parametrize(
     ("question", "status", "words"),
     [
-        ({"action": "drain", "nodes": ["w9"]}, 404, "orchestr8 get nodes"),
+        ({"action": "drain", "nodes": ["w9"]}, 404, 'nodes "w9" not found'),
         ({"action": "drain", "nodes": []}, 400, "$.nodes"),
         ({"action": "add", "replicas": 0, "name": "web"}, 400, "$.replicas"),
-        ({"action": "add", "replicas": 1, "name": "web"}, 404, '"web" not found in namespace "default"'),
+        ({"action": "add", "replicas": 1, "name": "web"}, 404, '"web" in namespace "default"'),
         ({"action": "add", "replicas": 1, "name": "web", "kind": "Job"}, 400, "has no replicas"),
         ({"action": "apply", "text": "a: 1\n\tb: 2"}, 400, "manifest:2"),
         ({"action": "apply"}, 400, "0 objects"),
