@@ -30,7 +30,7 @@ class _Page(NamedTuple):
 # Verbs whose output is a program's or a file's have no page, nor have those that print a link to log in.
 _PAGES = {
     **dict.fromkeys(("get", "describe", "top", "scale", "autoscale", "set", "patch", "label", "annotate"), _Page()),
-    **dict.fromkeys(("edit", "wait", "taint", "revert"), _Page()),
+    **dict.fromkeys(("wait", "taint", "revert"), _Page()),
     **dict.fromkeys(("rollout", "rollback", "apply", "compose up", "compose ps"), _Page("workloads", True)),
     **dict.fromkeys(("drain", "cordon", "uncordon"), _Page(kind="node")),
     **dict.fromkeys(("master list", "backup create", "backup list", "cert status"), _Page("masters")),
@@ -39,6 +39,7 @@ _PAGES = {
     "status": _Page("problems"),
     "why": _Page(kind="pod"),
     "logs": _Page("logs", True, "pod"),
+    "edit": _Page("edit", True),
     "events": _Page("timeline"),
     "timeline": _Page("timeline", True),
     "history": _Page("history", True),
@@ -94,7 +95,7 @@ def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) ->
         scope = namespace if resource.namespaced else NO_NAMESPACE
         return (page.name, scope, resource.kind.lower(), name) if page.name else object_page(resource.kind, scope, name)
     if page.name:
-        return ("timeline" if page.name == "history" else page.name,)  # only one object has a history
+        return ("timeline" if page.name in ("history", "edit") else page.name,)  # these are pages of one object
     return (_LISTS[resource.kind],) if resource is not None and resource.kind in _LISTS else ()
 
 

@@ -4,6 +4,7 @@ import re
 
 from playwright.sync_api import expect
 
+from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.manifests import config_map
 
@@ -35,7 +36,9 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
     expect(visit("member", "masters").page.locator("main")).to_contain_text("right to get /orchestr8/v1/status")
 
 
-def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, visit):
+def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, shop, visit):
+    shop.create(manifests.deployment("lasting", replicas=1, containers=[manifests.container()]))
+    pod = shop.live_pods("lasting", 1)[0]["metadata"]["name"]
     tab = visit("admin", "masters")
     page = tab.page
     header, button = page.locator("#connection"), page.get_by_role("button", name="Back up now").first
@@ -62,9 +65,19 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     alone.screenshot("no-quorum")
     alone.go("nodes")
     expect(alone.page.get_by_role("link", name="w1").first).to_be_visible()
+    for address, text in (
+        ("workloads/shop/deployment/lasting", "current"),
+        (f"pod/shop/{pod}?tab=why", "nodes would fit"),
+        (f"pod/shop/{pod}?tab=yaml", "kind: Pod"),
+        ("network?tab=who+may+talk+to+whom", "any address outside"),
+        ("storage", "orchestr8.io/local"),
+    ):
+        alone.go(address)
+        expect(alone.page.locator("main")).to_contain_text(text)
 
     cluster.kill("m2", "master")
     for name in ("m1", "m2", "m3"):
         cluster.start_master(name)
     expect(header).to_have_text("live", timeout=60_000)
     expect(button).to_be_enabled()
+    shop.delete("Deployment", "lasting")

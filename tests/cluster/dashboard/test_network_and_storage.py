@@ -64,28 +64,27 @@ def _try_edit(tab, who, control, kind):
 
 @pytest.mark.parametrize("who", ["admin", "member", "viewer"])
 def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
-    def look(name):
+    def look():
         if who == "admin":
             tab.check_accessibility()
-            tab.screenshot(name)
 
     tab = visit(who, "network?namespace=shop")
     expect(row(tab, "Services", "till-closed")).to_contain_text("No endpoints")
     expect(row(tab, "Services", "1 of 1 ready")).to_contain_text(["TCP 80 to 8080"])
-    look("services")
+    look()
     open_tab(tab, "Ingresses")
     expect(row(tab, "Ingresses", "till.example/pay to till:80")).to_contain_text(
         re.compile("valid for.*no certificate")
     )
     _try_edit(tab, who, button(row(tab, "Ingresses", "till.example"), "Edit"), "Ingress")
-    look("ingresses")
+    look()
 
     open_tab(tab, "Who may talk to whom").get_by_label("Pod", exact=True).select_option("shop/till")
     expect(row(tab, "Who may connect to it", "shop/cashier")).to_contain_text("TCP 8080")
     expect(row(tab, "To whom it may connect", "shop/cashier")).to_contain_text("closed by the receiver")
     expect(tab.page.get_by_text("Only namespaces whose")).to_have_count(int(who == "member"))
     check_commands(tab, "network?namespace=shop")
-    look("reach")
+    look()
 
     tab.go("network/shop/till")
     expect(row(tab, "Endpoints", "till")).to_contain_text(re.compile(f"Ready.*TCP 8080{till}"))
@@ -104,7 +103,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
         expect(row(tab, "Storage classes", "local")).to_contain_text("default")
     check_commands(tab, "storage?namespace=shop")
     _try_edit(tab, who, button(row(tab, "Claims", "till-data"), "Edit"), "PersistentVolumeClaim")
-    look("storage")
+    look()
 
 
 def test_the_command_line_tells_the_same_peers(cluster, till):

@@ -57,6 +57,9 @@ def test_everybody_follows_a_rollout_and_who_may_restarts_scales_and_rolls_back(
         expect(fact(viewer, "Available")).to_contain_text(f"of {number}")
         button(tab.page.locator(".page-head"), "Roll back").click()
         expect(tab.page.get_by_role("dialog").locator(".added")).to_contain_text([BUSYBOX])
+        if who == "admin":
+            tab.check_accessibility()
+            tab.screenshot("rollback")
         submit(tab, "Roll back")
         assert _template(shop)["spec"]["containers"][0]["image"] == BUSYBOX
         expect(fact(viewer, "State")).to_have_text("Ready")
@@ -77,7 +80,6 @@ def test_everybody_follows_a_rollout_and_who_may_restarts_scales_and_rolls_back(
     expect_refused(viewer, button(viewer.page, "Create"), "create deployments")
     expect_refused(viewer, button(row(viewer, "Workloads", "rolling"), "Roll back"), "patch deployments")
     viewer.check_accessibility()
-    viewer.screenshot("workloads")
     shop.delete("Deployment", "rolling")
     expect(row(viewer, "Workloads", "rolling")).to_have_count(0)
 
@@ -86,11 +88,11 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     expect(row(tab, "Pods", re.compile("ErrImagePull|ImagePullBackOff"))).to_be_visible()
     expect(row(tab, "Revisions", "current")).to_contain_text(HOSTILE_SHOWN)
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
-    expect(tab.page.locator("ol.timeline").first).to_contain_text("member")
     check_commands(tab, PAGE)
     tab.check_accessibility()
     tab.screenshot("workload")
-    button(tab.page, "Edit").click()
+    expect(open_tab(tab, "Timeline")).to_contain_text("by member")
+    button(tab.page.locator(".page-head"), "Edit").click()
     expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile(MISSING))
     tab.page.keyboard.press("Escape")
 
@@ -137,6 +139,8 @@ def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(s
     expect(fact(tab, "State")).to_have_text("Stopped")
     tab.go("workloads/default/deployment/web")
     expect(tab.page.locator("main")).to_contain_text("cannot list")
+    for kind in ("Deployment", "StatefulSet", *others):
+        shop.delete(kind, "paused", propagationPolicy="Background")
 
 
 @pytest.mark.parametrize("who", WRITERS)
@@ -152,7 +156,6 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     expect(fact(tab, "Annotations")).to_have_text(f"note={HOSTILE_SHOWN}")
     if who == "admin":
         tab.check_accessibility()
-        tab.screenshot("pod")
 
     button(open_tab(tab, "Terminal"), "Open shell").click()
     shell = tab.page.frame_locator("iframe")
@@ -163,8 +166,6 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     check_commands(tab, f"pod/shop/{name}")
     tab.page.keyboard.press("Shift+Tab")
     expect(shell.get_by_label("Terminal input")).not_to_be_focused()
-    if who == "admin":
-        tab.screenshot("terminal")
 
     expect(open_tab(tab, "Logs")).to_contain_text("first words")
     expect(open_tab(tab, "Events")).to_contain_text("Started")
@@ -175,7 +176,7 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     shell.get_by_label("Terminal input").press_sequentially("exit\n")
     expect(shell.get_by_role("status")).to_have_text("The shell has ended.")
 
-    button(tab.page, "Edit").click()
+    button(tab.page.locator(".page-head"), "Edit").click()
     expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile("kind: Pod"))
     tab.page.keyboard.press("Escape")
     button(tab.page, "Delete").click()
@@ -193,7 +194,6 @@ def test_why_a_pod_waits_is_a_table_that_names_nodes_only_for_those_who_may_list
     expect(row(viewer, "Nodes and filters", "w1")).to_contain_text("no label disk")
     check_commands(viewer, "pod/shop/waiting")
     viewer.check_accessibility()
-    viewer.screenshot("why")
 
     member = visit("member", "pod/shop/waiting?tab=why")
     expect(row(member, "Nodes and filters", "(node 1)")).to_contain_text("didn't match")

@@ -48,4 +48,6 @@ def check_commands(tab, page):
     for text in tab.page.locator(".command code").all_inner_texts():
         if text.startswith("orchestr8 "):
             parsed(text)
-    assert page_of(tab.page.locator(".page-command code").inner_text()) == page
+    own = tab.page.locator(".page-command code").inner_text()
+    printed = page_of(own) if "?namespace=" in page else page_of(own).partition("?")[0]
+    assert printed == page, own

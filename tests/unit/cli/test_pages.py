@@ -13,6 +13,7 @@ from orchestr8.api import kinds
 from orchestr8.cli import pages
 from orchestr8.cli.main import main
 from orchestr8.client.resources import Catalogue, Resource
+from orchestr8.master.dashboard.files import FOLDER
 from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
 
 CATALOGUE = Catalogue(
@@ -72,6 +73,15 @@ def page_of(line: str) -> str:
 )
 def test_the_page_of_a_command(line, page):
     assert page_of(f"orchestr8 {line}") == page
+
+
+def test_the_table_names_only_verbs_and_pages_that_exist():
+    for verbs, page in pages._PAGES.items():
+        command = main
+        for verb in verbs.split():
+            command = command.get_command(click.Context(command), verb)
+            assert command is not None, verbs
+        assert not page.name or (FOLDER / "pages" / f"{page.name}.js").exists(), verbs
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")

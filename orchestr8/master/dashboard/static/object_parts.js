@@ -14,7 +14,7 @@ import {
   status,
   table,
 } from "./lib/ui.js";
-import { podState, restartsOf } from "./workload_state.js";
+import { imagesOf, podState, restartsOf } from "./workload_state.js";
 
 /** Returns the option that gives a command the page's namespace. */
 export const scopeOption = (namespace) => (namespace ? `-n ${quote(namespace)}` : "-A");
@@ -52,6 +52,23 @@ export const ageColumn = {
   sort: (object) => -Date.parse(object.metadata.creationTimestamp),
 };
 
+/** Returns the image without its registry and folders, which are alike in most rows. */
+const imageTag = (image) =>
+  h(
+    "span",
+    { class: "mono", title: image },
+    image
+      .split("/")
+      .pop()
+      .replace(/(@\w+:\w{12})\w+/, "$1"),
+  );
+
+export const imagesColumn = {
+  title: "Images",
+  cell: (object) => lines(imagesOf(object).map(imageTag)),
+  text: (object) => imagesOf(object).join(" "),
+};
+
 export function podTable(namespace, options) {
   const ready = (pod) => (pod.status?.containerStatuses ?? []).filter((each) => each.ready).length;
   const columns = [
@@ -59,6 +76,7 @@ export function podTable(namespace, options) {
     stateColumn(podState),
     textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
     textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
+    imagesColumn,
     textColumn("Node", (pod) => pod.spec.nodeName ?? "none"),
     ageColumn,
   ];
@@ -120,3 +138,8 @@ export function goneNotice(kind, namespace, name) {
 
 /** Lets the frame draw the present page from its beginning. */
 export const drawAnew = () => dispatchEvent(new Event("hashchange"));
+
+export async function timelineOf(page, { kind, metadata: { namespace, name } }) {
+  const { timeline } = await import("./timeline.js");
+  return h("div", { class: "card" }, await timeline({ resource: kind.toLowerCase(), namespace, name }, page));
+}

@@ -16,7 +16,7 @@ import {
 } from "./lib/ui.js";
 import { path, problemList, quote, section, status, table, tabs } from "./lib/ui.js";
 import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
-import { drawAnew, stateColumn, textColumn } from "./object_parts.js";
+import { timelineOf, drawAnew, stateColumn, textColumn } from "./object_parts.js";
 import { controllerOf, endReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too
@@ -50,6 +50,7 @@ export default async function (page) {
     follow: (listener) => (listeners.push(listener), listener(pod, exists)),
   };
   const tab = (label, draw) => ({ label, draw: () => draw(view) });
+  const timelineTab = () => timelineOf(page, reference);
   if (!pod) return [gone, tabs([tab("Logs", logsTab), tab("Timeline", timelineTab)], page)];
   page.actions(editButton(reference), deleteButton(pod));
   const all = [
@@ -205,7 +206,9 @@ function explanation({ problem, explanation: { state, headline, nodes = [], hint
     title,
     cell(node) {
       const cell = node.cells.find((each) => each.column === title);
-      return cell && status(cell.ok ? "ok" : "bad", [cell.ok ? "yes" : "no", cell.detail].filter(Boolean).join(": "));
+      return (
+        cell && status(cell.ok ? "ok" : "bad", [cell.ok ? "passes" : "fails", cell.detail].filter(Boolean).join(": "))
+      );
     },
   });
   const score = (node) => Math.round(Object.values(node.scores ?? {}).reduce((sum, each) => sum + each, 0));
@@ -293,13 +296,8 @@ function eventsTab({ page, namespace, name }) {
   return listOrReason(page, `${path("Event", namespace)}?fieldSelector=${selector}`, list, newestFirst);
 }
 
-async function timelineTab({ page, namespace, name }) {
-  const { timeline } = await import("./timeline.js");
-  return timeline({ resource: "pod", namespace, name }, page);
-}
-
 async function yamlTab(view) {
-  const query = new URLSearchParams({ path: path("Pod", view.namespace, view.name), whole: true });
+  const query = new URLSearchParams({ path: path("Pod", view.namespace, view.name), whole: true, resourceVersion: 0 });
   const draw = ({ text }) => h("pre", { class: "text", tabindex: 0, role: "region", "aria-label": "YAML" }, text);
   const [box, refresh] = fetched(view.page, `/orchestr8/v1/edit?${query}`, draw);
   await view.follow((_, exists) => exists && refresh());

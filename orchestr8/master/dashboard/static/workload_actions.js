@@ -1,6 +1,6 @@
 // Restarts, scales and rolls back a workload, by the patches that kubectl sends.
 // A workload needs only its kind, and namespace and name in its metadata.
-import { action, api, command, dialog, duration, field, fill, h, notice, now, path, say } from "./lib/ui.js";
+import { action, api, command, dialog, duration, failure, field, fill, h, notice, now, path, say } from "./lib/ui.js";
 import { named } from "./object_parts.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
@@ -91,20 +91,22 @@ async function rollBack(workload, number) {
   if (!earlier.length) throw new Error(`${name} has no earlier revision.`);
   const option = (each) =>
     h("option", { value: each.number }, `${each.number}: ${each.images.join(", ")} (${healthText(each)})`);
-  const choice = h("select", { onchange: () => (loading = load()) }, earlier.map(option));
+  const choice = h(
+    "select",
+    { onchange: () => load().catch((error) => fill(shown, failure(error))) },
+    earlier.map(option),
+  );
   if (number) choice.value = number;
   const shown = h("div", { class: "stack" });
   async function load() {
     const chosen = choice.value;
-    const [way, view] = await difference(workload, chosen);
+    const view = await difference(workload, chosen);
     if (chosen === choice.value)
       fill(shown, view, command(`orchestr8 rollback ${named(workload)} --to-revision ${chosen}`));
-    return way;
   }
-  let loading = load();
-  await loading;
+  await load();
   const run = async () => {
-    const way = await loading;
+    const way = await api.get(revisionsPath(workload, choice.value)); // anew: the annotations may have changed
     await api.patch(pathOf(workload), way.patch, way.patchType);
   };
   const hint = "Only the pod template goes back. Replicas, ConfigMaps and data stay.";
@@ -116,12 +118,12 @@ async function rollBack(workload, number) {
 
 async function difference(workload, number) {
   const [way, { diffView }] = await Promise.all([api.get(revisionsPath(workload, number)), import("./diff.js")]);
-  return [way, diffView(way.present, way.earlier, { label: `From now to revision ${number}` })];
+  return diffView(way.present, way.earlier, { label: `From now to revision ${number}` });
 }
 
 export function differenceButton(workload, number) {
   const run = async () => {
-    const [, body] = await difference(workload, number);
+    const body = await difference(workload, number);
     await dialog({ title: `From now to revision ${number}`, body, wide: true });
   };
   return action("Difference", { run, writes: false });

@@ -1,8 +1,22 @@
 // Shows one workload: its roll-out, pods, revisions and timeline.
-import { age, api, facts, failure, fill, h, href, meter, objectLink, path, section, status, table } from "./lib/ui.js";
+import {
+  age,
+  api,
+  facts,
+  failure,
+  fill,
+  h,
+  href,
+  meter,
+  objectLink,
+  path,
+  section,
+  status,
+  table,
+  tabs,
+} from "./lib/ui.js";
 import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
-import { drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
-import { timeline } from "./timeline.js";
+import { timelineOf, drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
 import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
 import { rollBackButton, scaleButton } from "./workload_actions.js";
 import { ROLLING_KINDS, SCALABLE_KINDS, WORKLOAD_KINDS, conditionOf, controllerOf } from "./workload_state.js";
@@ -40,22 +54,25 @@ export default async function (page) {
     SCALABLE_KINDS.includes(kind) && scaleButton(reference),
     editButton(reference),
   );
-  const [problems, children, changes] = await Promise.all([
+  const [problems, children] = await Promise.all([
     problemsOf(
       page,
       (subject) => subject.kind === lowerKind && subject.namespace === namespace && subject.name === name,
     ),
     kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
-    timeline({ resource: lowerKind, namespace, name }, page).catch(failure),
     rolls && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
-  return [
-    problems,
-    h("div", { class: "grid" }, section(rolls ? "Roll-out" : kind, summary), section("Labels and annotations", labels)),
+  const state = section(rolls ? "Roll-out" : kind, summary);
+  const overview = [
+    h("div", { class: "grid" }, state, section("Labels and annotations", labels)),
     children,
     rolls && section("Revisions", revisions.element),
-    section("Timeline", changes),
   ];
+  const all = [
+    { label: "Overview", draw: () => overview },
+    { label: "Timeline", draw: () => timelineOf(page, reference) },
+  ];
+  return [problems, tabs(all, page)];
 }
 
 /** Returns a text that changes whenever the list of revisions may have changed. */

@@ -18,9 +18,9 @@ export const conditionOf = (object, type) => object.status?.conditions?.find((ea
 
 const holds = (object, type) => conditionOf(object, type)?.status === "True";
 
-export function imagesOf(workload) {
-  const template = (workload.spec.jobTemplate?.spec ?? workload.spec).template;
-  return (template?.spec.containers ?? []).map((container) => container.image ?? "");
+export function imagesOf({ spec }) {
+  const podSpec = (spec.jobTemplate?.spec ?? spec).template?.spec ?? spec;
+  return (podSpec.containers ?? []).map((container) => container.image ?? "");
 }
 
 /** Returns the workload's selector in the notation of a query. */

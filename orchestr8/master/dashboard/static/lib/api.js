@@ -10,7 +10,7 @@ const PATCHES = {
   apply: "application/apply-patch+yaml",
 };
 // Reads that a master can answer from its own memory, so that they work without a quorum.
-const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/why)\//;
+const FROM_MEMORY = /^\/(api|apis|orchestr8\/v1\/(why|reach|revisions))\//;
 
 /** `status` is 0 when no answer came; `body` is the API's Status. */
 export class ApiError extends Error {

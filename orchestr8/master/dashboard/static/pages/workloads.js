@@ -1,8 +1,8 @@
 // Lists the workloads of all kinds. With namespace, kind and name in the address, shows that one.
 import { action, fill, h, notice, path, table } from "../lib/ui.js";
-import { ageColumn, keyOf, lines, nameColumns, scopeOption, stateColumn, textColumn } from "../object_parts.js";
+import { ageColumn, imagesColumn, keyOf, nameColumns, scopeOption, stateColumn, textColumn } from "../object_parts.js";
 import { restartButton, rollBackButton } from "../workload_actions.js";
-import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, imagesOf, workloadState } from "../workload_state.js";
+import { ROLLING_KINDS, WORKLOAD_KINDS, controllerOf, workloadState } from "../workload_state.js";
 
 const EXAMPLE = `apiVersion: apps/v1
 kind: Deployment
@@ -20,17 +20,6 @@ spec:
         - name: web
           image: docker.io/library/nginx:stable
 `;
-
-/** Returns the image without its registry and folders, which are alike in most rows. */
-const imageTag = (image) =>
-  h(
-    "span",
-    { class: "mono", title: image },
-    image
-      .split("/")
-      .pop()
-      .replace(/(@\w+:\w{12})\w+/, "$1"),
-  );
 
 /** Tells whether a workload is a part of another one, as the ReplicaSets of a Deployment are. */
 const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
@@ -53,11 +42,7 @@ export default async function (page) {
       textColumn("Kind", (workload) => workload.kind),
       stateColumn(workloadState),
       textColumn("Pods", (workload) => workloadState(workload).count),
-      {
-        title: "Images",
-        cell: (each) => lines(imagesOf(each).map(imageTag)),
-        text: (each) => imagesOf(each).join(" "),
-      },
+      imagesColumn,
       ageColumn,
       { title: "", cell: buttons },
     ],

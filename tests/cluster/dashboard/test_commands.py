@@ -1,0 +1,31 @@
+"""Each page shows a command that the real command line accepts, and that command prints the address of this page."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.master.dashboard.files import FOLDER
+from tests.cluster import manifests
+from tests.cluster.dashboard.workload_pages import check_commands
+
+ADDRESSES = (
+    *("problems", "masters", "audit", "whatif", "whatif?drain=w1", "sources", "notifications", "nodes", "nodes/w1"),
+    *("workloads", "pod", "network", "storage", "timeline", "logs"),
+    *(f"{page}/shop/deployment/named" for page in ("workloads", "logs", "timeline", "history", "edit")),
+    "timeline/-/node/w1",
+)
+
+
+@pytest.fixture
+def named(shop):
+    shop.create(manifests.deployment("named", replicas=0))
+    yield
+    shop.delete("Deployment", "named")
+
+
+def test_from_each_page_to_its_command_and_back(named, visit):
+    assert {each.stem for each in (FOLDER / "pages").glob("*.js")} <= {each.partition("/")[0] for each in ADDRESSES}
+    tab = visit("admin")
+    for address in ADDRESSES:
+        tab.go(address)
+        check_commands(tab, address.partition("?")[0])
