@@ -73,7 +73,8 @@ def next_notice(
             of_side[bool(namespace)] += 1
     if not (opened or closed or record.failure):
         return None
-    return Notice(opened=opened, closed=closed, untold=untold, failed_since=record.failure and record.failure.since)
+    failed_since = record.failure.since if record.failure is not None else None
+    return Notice(opened=opened, closed=closed, untold=untold, failed_since=failed_since)
 
 
 def after_delivery(record: Record, notice: Notice, now: dt.datetime) -> Record:
