@@ -1,7 +1,7 @@
 """Search the audit logs of all masters and merge what they find, for /orchestr8/v1/audit.
 
 Each master has recorded only the requests that it served. It reads its files from the end, a bounded amount for one
-request, and says how far back it came. The right to ask is ``list`` on ``auditentries`` of the group orchestr8.io, in
+request, and says how far back it came. The right to ask is ``list`` on ``auditentries`` of our own API group, in
 the whole cluster or in the namespace that is asked about.
 """
 

@@ -159,7 +159,8 @@ def revert(
     """
     if to_revision and before:
         raise click.UsageError("give either --to-revision or --before")
-    item, choice = one_object(cluster, what), {"to": to_revision, "before": before}
+    item = one_object(cluster, what)
+    choice: Document = {"to": to_revision, "before": before}
     plan = ask(cluster, "history/revert", item, **choice)
     for step in plan["steps"]:
         _print_difference(step)

@@ -10,15 +10,18 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import portable
+from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, Entry
 from orchestr8.master.history.notes import place_of
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
 _NEVER = frozenset({"Event", "Lease"})
-_LEADER_RECORD = "control-plane.alpha.kubernetes.io/leader"  # an annotation that older programs use as their lease
+# Annotations that programs keep for themselves; older ones use the last as their lease.
+_RECORDS = (LAST_APPLIED, DEPLOYMENT_REVISION, "control-plane.alpha.kubernetes.io/leader")
 
 
 def revision_of(change: Change) -> Entry | None:
@@ -61,7 +64,7 @@ def _is_made_by_people(stored: StoredObject) -> bool:
 def _authored(obj: Object) -> tuple[Any, ...]:
     """Return what two revisions differ in, without decoding or copying anything large."""
     meta = obj.metadata
-    annotations = {key: text for key, text in meta.annotations.items() if key != _LEADER_RECORD}
+    annotations = {key: text for key, text in meta.annotations.items() if key not in _RECORDS}
     if isinstance(obj, CustomObject):
         return meta.labels, annotations, {name: item for name, item in obj.content.items() if name != "status"}
     fields = (getattr(obj, name) for name in obj.__struct_fields__ if name not in ("metadata", "status"))

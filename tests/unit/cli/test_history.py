@@ -71,6 +71,7 @@ async def test_apply_goes_on_where_a_revert_has_left_the_object(api, cli):
 
     await cli("apply -f -", stdin=file(a="1", b="2"))
     await cli("apply -f -", stdin=file(a="1"))
+    await cli("apply -f -", stdin=file(a="1").replace('"data"', '"binaryData": {}, "data"'))  # no revision
     await cli("revert cm/c --yes")
     assert await cli("get cm c -o jsonpath={.data.b}") == "2"
     await cli("apply -f -", stdin=file(a="3"))

@@ -1,4 +1,6 @@
 import base64
+import dataclasses
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -127,7 +129,13 @@ async def test_history_needs_the_right_to_get_and_differences_hide_a_secrets_val
         body = (await api.history_call(what, subject, revision=revision)).body
         assert b"changed" in body or b"*** (after)" in body
         assert base64.b64encode(b"first") not in body and base64.b64encode(b"second") not in body
+    recorded = []
+    api.deps = dataclasses.replace(api.deps, audit=SimpleNamespace(record=recorded.append))
+    api.serve()
     assert (await api.read("object", subject, revision=revision))["data"] == secret(b"second")["data"]
+    assert [(each.user, each.verb, each.resource, each.name) for each in recorded] == [
+        ("ann", "get", "secrets/history", "key")
+    ]
 
 
 async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):
