@@ -21,7 +21,8 @@ TOP_FOLDERS = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
 
 _FILE = re.compile(r"(?<![\w/.:*{}<>$=-])(?:[\w.-]+/)*[\w-]+\.(?:py|md)\b(?![/\w(-])")
 _FOLDER = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")
-_MODULE = re.compile(r"(?<![\w/.:@-])(?:orchestr8|tests)(?:\.[a-z_]\w*)+(?:\.\w+)*(?![\w/(-])")
+# orchestr8.io is our API group.
+_MODULE = re.compile(r"(?<![\w/.:@-])(?!orchestr8\.io\b)(?:orchestr8|tests)(?:\.[a-z_]\w*)+(?:\.\w+)*(?![\w/(-])")
 _TOP_MODULES = "|".join(sorted(path.stem for path in (ROOT / "orchestr8").iterdir() if path.stem[0] != "_"))
 # Of shorter names, such as ``store.view.View``, only classes and constants: ``store.view`` may also be a method.
 _CLASS = re.compile(rf"(?<![\w/.:@\"'-])(?:{_TOP_MODULES})(?:\.[a-z_]\w*)*\.[A-Z]\w*")
