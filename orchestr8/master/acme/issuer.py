@@ -1,7 +1,7 @@
-"""Obtain and renew the certificates of Ingresses while this master leads, one after the other.
+"""Obtain and renew the certificates of Ingresses and listeners while this master leads, one after the other.
 
-The answers to the authority's challenges go into a ConfigMap, and the ingress controller sends them to every proxy.
-Only when every proxy answers is the authority told to check. The certificate becomes a Secret, so all nodes serve it,
+The answers to the authority's challenges go into a ConfigMap, and the controllers send them to every proxy.
+Only when each address answers is the authority told to check. The certificate becomes a Secret, so all nodes serve it,
 and it survives them. An authority that tells when to renew is asked from time to time: it may revoke early.
 """
 
@@ -10,27 +10,27 @@ from __future__ import annotations
 import base64
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 import msgspec
 import structlog
 import trio
 
-from orchestr8.api.cluster import settings as cluster_settings
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, AcmeSettings, IngressSettings
-from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.network.ingress import Ingress
-from orchestr8.api.pods.pod import Pod
 from orchestr8.clock import Clock
 from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.acme import certificate_orders, retries
 from orchestr8.master.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
 from orchestr8.master.controllers import ingress as names
+from orchestr8.master.controllers.gateway import objects
+from orchestr8.master.controllers.proxy import pods
 from orchestr8.master.controllers.proxy.frontends import CHALLENGE_PATH
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.events import record_events
 from orchestr8.master.protocols import StateReader, TransactionProposer
+from orchestr8.master.settings import cluster_settings
 from orchestr8.names import NameGenerator
 from orchestr8.pki.acme import AccountKey, certificate_id, new_key_pem, validity
 from orchestr8.store.command import Key
@@ -45,7 +45,7 @@ _PUBLISHED_SECONDS = 60.0
 _POLL_SECONDS = 0.3
 _ACCOUNT_KEY = "key.pem"
 _MAC_KEY = "secret"
-_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Secret")
+_KINDS = {"ClusterSettings", "Ingress", "IngressClass", "Secret", *objects.KINDS}
 
 _log = structlog.get_logger("orchestr8.acme")
 
@@ -115,7 +115,7 @@ class _Issuer:
                 await trio.sleep(_SETTLE_SECONDS)
             self._changed = trio.Event()
             settings = self._settings()
-            if not settings.enabled or not settings.acme.directory:
+            if not settings.acme.directory or not self._is_switched_on():
                 continue
             orders = certificate_orders.due_orders(self._store.view(), settings.acme, self._clock.now())
             current = {(order, settings.acme) for order in orders}
@@ -187,7 +187,7 @@ class _Issuer:
             self._store.view().get(Secret, order.namespace, order.secret), directory
         )
         try:
-            chain = await client.obtain(order.hosts, key, self._publish, replaces)
+            chain = await client.obtain(order.hosts, key, partial(self._publish, order), replaces)
         finally:
             with trio.CancelScope(shield=True), trio.move_on_after(_PUBLISHED_SECONDS):
                 await self._store_challenges({})
@@ -238,36 +238,33 @@ class _Issuer:
         await self._write(Create(Secret(metadata=meta, type="Opaque", data={_ACCOUNT_KEY: pem})))
         return pem
 
-    async def _publish(self, challenges: Mapping[str, str]) -> None:
-        """Store the answers and return when every proxy gives them."""
+    async def _publish(self, order: certificate_orders.CertificateOrder, challenges: Mapping[str, str]) -> None:
+        """Store the answers and return when every proxy that the authority may ask gives them."""
         await self._store_challenges(challenges)
-        settings = self._settings()
-        port = settings.http_port or HTTP_PORT
         with trio.move_on_after(_PUBLISHED_SECONDS):
             for token, expected in challenges.items():
                 path = f"{CHALLENGE_PATH}{token}"
-                while not await self._all_proxies_answer(path, expected, port):  # noqa: ASYNC110 - the state of other hosts
+                while not await self._all_proxies_answer(order, path, expected):  # noqa: ASYNC110 - the state of other hosts
                     await trio.sleep(_POLL_SECONDS)
             return
         raise DeadlineExceeded(
             "not every proxy answers the authority's challenge: see orchestr8 get pods -n kube-system"
         )
 
-    async def _all_proxies_answer(self, path: str, expected: str, port: int) -> bool:
-        pods = [
-            pod
-            for pod in self._store.view().list(Pod, names.NAMESPACE)
-            if names.POD_LABEL in pod.metadata.labels and pod.status.host_ip and pod.is_ready
-        ]
-        for pod in pods:
-            host = f"[{pod.status.host_ip}]" if ":" in (pod.status.host_ip or "") else pod.status.host_ip
+    async def _all_proxies_answer(self, order: certificate_orders.CertificateOrder, path: str, expected: str) -> bool:
+        on_nodes = pods.node_proxies(self._settings())
+        ready = [pod for pod in pods.proxies(self._store.view(), on_nodes) if pod.is_ready]
+        addresses = order.addresses or [pod.status.host_ip for pod in ready if pod.status.host_ip]
+        port = HTTP_PORT if order.addresses else on_nodes.ready_port
+        for address in addresses:
+            host = f"[{address}]" if ":" in address else address
             try:
                 response = await self._web("GET", f"http://{host}:{port}{path}")
             except Unavailable:
                 return False
             if response.body.decode(errors="replace").strip() != expected:
                 return False
-        return bool(pods)
+        return bool(addresses)
 
     async def _store_challenges(self, challenges: Mapping[str, str]) -> None:
         existing = self._store.view().get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
@@ -288,15 +285,17 @@ class _Issuer:
     async def _record_event(
         self, order: certificate_orders.CertificateOrder, type_: str, reason: str, message: str
     ) -> None:
-        ingress = self._store.view().get(Ingress, order.namespace, order.ingress)
-        if ingress is None:
+        subject = self._store.view().stored(*order.subject)
+        if subject is None:
             return
-        event = PlannedEvent(ingress, type_, reason, message)
+        event = PlannedEvent(subject.obj, type_, reason, message)
         txn = record_events(self._store.view(), [("acme-controller", event)], self._clock.now(), self._names)
         if txn.writes:
             with contextlib.suppress(Orchestr8Error):  # a lost event does no harm
                 await self._leadership.propose(txn)
 
     def _settings(self) -> IngressSettings:
-        stored = self._store.view().get(ClusterSettings, "", cluster_settings.NAME)
-        return (stored or cluster_settings.DEFAULTS).spec.ingress
+        return cluster_settings(self._store.view()).spec.ingress
+
+    def _is_switched_on(self) -> bool:
+        return bool(self._settings().enabled or cluster_settings(self._store.view()).spec.gateway.enabled)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from orchestr8.master.problems import (
     ageing,
     cluster,
+    gateways,
     newer_images,
     nodes,
     notifications,
@@ -31,6 +32,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.stuck_rollouts,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
+    gateways.unserved_gateways,
     proxies.ending_certificates,
     notifications.failing_channels,
     ageing.unused_images,

@@ -15,6 +15,8 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
+from orchestr8.master.controllers.gateway import addresses, hosts
+from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.master.controllers.ingress import controller, routing
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.pki.ca import certificate_from_pem
@@ -25,7 +27,7 @@ _ENDS_SOON = dt.timedelta(days=14)
 _ENDS_SOON_SHARE = 0.2  # of a short life; ACME renews when a third is left
 _REFUSAL_CHARS_MAX = 300
 _SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
-_KINDS = routing.KINDS | {"ConfigMap"}
+_KINDS = routing.KINDS | hosts.KINDS
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,7 +88,8 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
 
 
 def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
-    for node in controller.chosen_nodes(view):
+    chosen = (*controller.chosen_nodes(view), *addresses.chosen_nodes(view))
+    for node in {each.metadata.name: each for each in chosen}.values():
         if not pods.has_haproxy(node):
             yield Problem(
                 reason="HAProxyMissing",
@@ -119,23 +122,23 @@ def _unserved(view: View) -> list[Problem]:
             hurts=f"ingress {name}",
             remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
         )
-        for name, texts in sorted(_routes(view).problems.items())
+        for name, texts in sorted(controller.problems(view).items() if _is_on(view) else ())
     ]
 
 
-def _routes(view: View) -> routing.IngressRoutes:
-    is_on = settings.cluster_settings(view).spec.ingress.enabled
-    return routing.ingress_routes(view) if is_on else routing.IngressRoutes()
+def _is_on(view: View) -> bool:
+    return bool(settings.cluster_settings(view).spec.ingress.enabled)
 
 
 def _lives(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
-    read = ((each.secret, certificate_from_pem(each.chain.encode())) for each in _routes(view).certificates)
+    served = {*(routing.ingress_routes(view).certificates if _is_on(view) else ()), *survey(view).certificates()}
+    read = sorted({each.secret: certificate_from_pem(each.chain.encode()) for each in served}.items())
     return [(name, each.not_valid_before_utc, each.not_valid_after_utc) for name, each in read]
 
 
 def ending_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield the certificates of Ingresses that have ended or soon will."""
-    for full_name, begins, ends in view.derived(routing.KINDS, _lives):
+    """Yield the certificates of Ingresses and Gateways that have ended or soon will."""
+    for full_name, begins, ends in view.derived(_KINDS, _lives):
         if ends - now < min(_ENDS_SOON, (ends - begins) * _ENDS_SOON_SHARE):
             namespace, _, name = full_name.partition("/")
             anew = f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"

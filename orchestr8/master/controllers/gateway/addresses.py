@@ -37,7 +37,7 @@ from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
 from orchestr8.master.controllers.gateway import GROUP
 from orchestr8.master.controllers.gateway.conditions import Fault
 from orchestr8.master.controllers.gateway.objects import GatewaySpec, Resource
-from orchestr8.master.controllers.gateway.survey import SurveyedGateway
+from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.controllers.object_state import is_controlled_by
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.master.controllers.routes import model
@@ -125,9 +125,14 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[list[Write],
         writes[:0] = secret.config_writes(view, PROXIES, routes_of(view, tuple(listeners)) if ports else None)
     except secret.TooLarge as error:
         placements = {key: replace(each, fault=Fault("NoResources", error.message)) for key, each in placements.items()}
-    selector = settings.cluster_settings(view).spec.gateway.node_selector.items()
-    nodes = [node for node in view.list(Node) if ports and selector <= node.metadata.labels.items()]
-    return [*writes, *pods.proxy_writes(view, PROXIES, nodes)], placements
+    return [*writes, *pods.proxy_writes(view, PROXIES, chosen_nodes(view))], placements
+
+
+def chosen_nodes(view: View) -> list[Node]:
+    """Return the nodes that are to have a proxy for the Gateways of the pools; none without such a Gateway."""
+    found, selector = survey(view), settings.cluster_settings(view).spec.gateway.node_selector
+    nodes = view.list(Node) if found.has_pools and any(each.accepted for each in found.gateways) else []
+    return [node for node in nodes if selector.items() <= node.metadata.labels.items()]
 
 
 def _public_ports(view: View, gateway: SurveyedGateway) -> list[int]:

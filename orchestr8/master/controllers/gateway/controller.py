@@ -11,10 +11,13 @@ from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.gateway import addresses, installation, objects, shared
-from orchestr8.master.controllers.gateway.hosts import Hosts
+from orchestr8.master.controllers.gateway.conditions import Fault
+from orchestr8.master.controllers.gateway.hosts import hosts
 from orchestr8.master.controllers.gateway.inputs import changes_routes
 from orchestr8.master.controllers.gateway.status import status_writes
-from orchestr8.master.controllers.gateway.survey import READ_KINDS, survey
+from orchestr8.master.controllers.gateway.survey import READ_KINDS, Survey, SurveyedGateway, survey
+from orchestr8.master.controllers.ingress import controller as ingress
+from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
@@ -28,9 +31,20 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     found = survey(view)
     writes, placements = addresses.place(view, found.gateways if found.has_pools else ())
     if not found.has_pools:
-        placements = shared.placements(view, found)
-    lost, _ = Hosts(view).divided()
-    return Plan((*writes, *status_writes(view, found, placements, lost, now.wall)))
+        placements = _on_nodes(view, found)
+    return Plan((*writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)))
+
+
+def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.Placement]:
+    if found.shared is None:
+        return {}
+    which, fault = pods.node_proxies(settings.cluster_settings(view).spec.ingress), None
+    try:
+        secret.check_size(ingress.configurations(view)[which.secret] or {})
+    except secret.TooLarge as error:
+        fault = Fault("NoResources", error.message)
+    serving = [pod for pod in pods.proxies(view, which) if pod.spec.containers[0].name == pods.CONTAINER]
+    return shared.placements(found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:

@@ -15,9 +15,12 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.master import settings
 from orchestr8.master.controllers.gateway.listeners import covering
 from orchestr8.master.controllers.gateway.objects import Resource
-from orchestr8.master.controllers.gateway.survey import Survey, SurveyedGateway, survey
+from orchestr8.master.controllers.gateway.survey import READ_KINDS, SurveyedGateway, survey
+from orchestr8.master.controllers.ingress.certificates import named_hosts
 from orchestr8.master.controllers.ingress.routing import served_ingresses
 from orchestr8.store.view import View
+
+KINDS = READ_KINDS | {"Ingress", "IngressClass"}
 
 
 class Claim(msgspec.Struct, frozen=True):
@@ -32,20 +35,21 @@ Claims = dict[str, Claim]
 
 
 class Hosts:
-    """Holds the oldest claim to each host: of all Ingresses together, and of each Gateway that has an address."""
+    """Holds the oldest claim to each host: of all Ingresses together, and of each Gateway that has an address.
+
+    Of the hosts that both name on the nodes' ports, the Gateway has ``won`` some and ``lost`` the others.
+    """
 
     def __init__(self, view: View) -> None:
         found = survey(view)
         is_on = settings.cluster_settings(view).spec.ingress.enabled
-        self._of_ingresses = _oldest(_of_ingresses(served_ingresses(view) if is_on and found.gateways else ()))
-        self._of_gateways = {gateway: _oldest(_of_gateway(gateway)) for gateway in placed(found)}
+        self._of_ingresses = theirs = _oldest(_of_ingresses(served_ingresses(view) if is_on and found.gateways else ()))
+        self._of_gateways = {gateway: _oldest(_of_gateway(gateway)) for gateway in found.placed}
         self._shared = found.shared
-
-    def divided(self) -> tuple[Claims, Claims]:
-        """Return what both sides on the nodes name: the hosts that Ingresses have, and those that the Gateway has."""
-        ours, theirs = self._of_gateways[self._shared] if self._shared else {}, self._of_ingresses
-        lost = {host: theirs[host] for host in ours if host in theirs and theirs[host].seconds <= ours[host].seconds}
-        return lost, {host: claim for host, claim in ours.items() if host in theirs and host not in lost}
+        ours = self._of_gateways[found.shared] if found.shared else {}
+        self.won = {host: each for host, each in ours.items() if host in theirs and each.seconds < theirs[host].seconds}
+        self.kept_by_ingresses = theirs.keys() - self.won.keys()
+        self.lost = ours.keys() & self.kept_by_ingresses
 
     def older_claim(self, host: str, namespace: str, gateway: SurveyedGateway | None) -> Claim | None:
         """Return the claim of another namespace that keeps an Ingress (``gateway`` None) or a listener from ``host``.
@@ -64,9 +68,8 @@ class Hosts:
         return oldest if oldest is not None and oldest.namespace != namespace else None
 
 
-def placed(found: Survey) -> list[SurveyedGateway]:
-    """Return the Gateways that get an address."""
-    return [each for each in found.gateways if found.has_pools or each is found.shared]
+def hosts(view: View) -> Hosts:
+    return view.derived(KINDS, Hosts)
 
 
 def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
@@ -91,11 +94,5 @@ def _of_gateway(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:
         namespace = listener.owner.namespace
         if listener.spec.hostname:
             yield listener.spec.hostname, claim(listener.owner, namespace)
-        for route, hosts in gateway.routes.get(listener, {}).items():
-            yield from ((host, claim(route.resource, namespace)) for host in hosts)
-
-
-def named_hosts(ingress: Ingress) -> list[str]:
-    hosts = [(rule.host or "").lower() for rule in ingress.spec.rules]
-    hosts += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
-    return [*hosts, *([""] if ingress.spec.default_backend is not None else [])]
+        for route, names in gateway.routes.get(listener, {}).items():
+            yield from ((host, claim(route.resource, namespace)) for host in names)

@@ -48,6 +48,7 @@ SUPPORTED_FEATURES = (
 _NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses")
 HOST_CONFLICT = "HostConflict"  # our own condition: an older Ingress has the host
 _OFF = "Gateway API is switched off: set spec.gateway.enabled of the ClusterSettings"
+_NOWHERE = Placement(fault=Fault("NoResources", "the proxies have no port left"))  # or it is not accepted
 _ADDRESSES_MAX, _ANCESTORS_MAX, _PARENTS_MAX = 16, 16, 32  # as the definitions have them
 
 Entries = Iterable[tuple[Json, Sequence[Finding]]]  # a parent or an ancestor, and the conditions for it
@@ -61,7 +62,7 @@ def status_writes(
     is_on = settings.cluster_settings(view).spec.gateway.enabled
     statuses = [*_of_classes(view, found, now)] if is_on else [*_switched_off(view, now)]
     for gateway in found.gateways:
-        placement = placements.get(gateway, Placement(fault=Fault("NoResources", "the proxies have no port left")))
+        placement = placements.get(gateway, _NOWHERE)
         statuses += _of_gateway(gateway, placement, lost if gateway is found.shared else (), now)
     statuses += [*_of_routes(view, found, lost, now), *_of_policies(view, found, now)]
     return [UpdateStatus(with_status(each.obj, status)) for each, status in statuses if status != _before(each)]

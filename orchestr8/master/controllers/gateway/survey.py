@@ -88,14 +88,12 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
     def _virtual_hosts(self, listener: CheckedListener) -> tuple[model.VirtualHost, ...]:
         by_host: dict[str, list[model.Rule]] = {}
         for route, hosts in self.routes.get(listener, {}).items():
-            rules = [self._as_dialled_from(listener, rule) for rule in route.rules.rules]
+            rules = [self._with_client_certificate(rule) for rule in route.rules.rules]
             for host in hosts:
                 by_host.setdefault(host, []).extend(rules)
         return tuple(model.VirtualHost(host=model.Host(host), rules=tuple(rules)) for host, rules in by_host.items())
 
-    def _as_dialled_from(self, listener: CheckedListener, rule: model.Rule) -> model.Rule:
-        if listener.spec.protocol == "TLS" and not listener.spec.ends_tls:  # the client's own TLS reaches the backend
-            return replace(rule, backends=tuple(replace(each, tls=None) for each in rule.backends))
+    def _with_client_certificate(self, rule: model.Rule) -> model.Rule:
         if not isinstance(shown := self.client_certificate, model.Certificate):
             return rule
         backends = (
@@ -115,6 +113,15 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     policies: list[CheckedPolicy] = []
     has_pools: bool = False
     shared: SurveyedGateway | None = None
+
+    @property
+    def placed(self) -> list[SurveyedGateway]:
+        """Return the Gateways that get an address."""
+        return [each for each in self.gateways if self.has_pools or each is self.shared]
+
+    def certificates(self) -> Iterator[model.Certificate]:
+        for gateway in self.placed:
+            yield from (each for listener in gateway.accepted for each in listener.certificates)
 
 
 def survey(view: View) -> Survey:

@@ -20,11 +20,15 @@ def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
     """Return host -> namespace, where "" is any host that nobody names. ``ingresses``: the oldest first."""
     owners: dict[str, str] = {}
     for ingress in ingresses:
-        named = [(rule.host or "").lower() for rule in ingress.spec.rules]
-        named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
-        for host in (*named, *([""] if ingress.spec.default_backend is not None else [])):
+        for host in named_hosts(ingress):
             owners.setdefault(host, ingress.metadata.namespace)
     return owners
+
+
+def named_hosts(ingress: Ingress) -> list[str]:
+    named = [(rule.host or "").lower() for rule in ingress.spec.rules]
+    named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
+    return [*named, *([""] if ingress.spec.default_backend is not None else [])]
 
 
 def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:

@@ -1,7 +1,7 @@
 """Maintain the proxies' configuration, the proxies, the IngressClass and the status of Ingresses. Pure.
 
-One key stands for all: there is one configuration. With ingress switched off everything of it is deleted, but no
-Ingress.
+One key stands for all: there is one configuration, which also holds the Gateway that shares the nodes' ports. With
+neither ingress nor such a Gateway everything of it is deleted, but no Ingress.
 """
 
 from __future__ import annotations
@@ -31,6 +31,9 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
+from orchestr8.master.controllers.gateway import objects, shared
+from orchestr8.master.controllers.gateway.inputs import changes_routes
+from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.master.controllers.ingress import caddy, nginx, routing
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.master.controllers.routes.backends import routes_of
@@ -39,11 +42,13 @@ from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = (
+    *objects.KINDS,
     "ClusterSettings",
     "ConfigMap",
     "EndpointSlice",
     "Ingress",
     "IngressClass",
+    "Namespace",
     "Node",
     "Pod",
     "Secret",
@@ -74,9 +79,10 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
             events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
         else:
             events += _untold(complaints, known) if name == which.secret else []
-    writes += pods.proxy_writes(view, which, nodes, partial(caddy.caddy_pod, which))
+    by_caddy = partial(caddy.caddy_pod, which) if ingress_settings.enabled else None
+    writes += pods.proxy_writes(view, which, nodes, by_caddy)
     if ingress_settings.enabled:
-        writes += _status_writes(served, _status(_addresses(nodes, pods.proxies(view, which))))
+        writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, which))))
     elif known is not None or view.get(Secret, names.NAMESPACE, names.CADDY_CONFIG) is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
@@ -84,21 +90,22 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 
 def chosen_nodes(view: View) -> list[Node]:
     """Return the nodes that are to have a proxy on their own ports."""
-    wanted = settings.cluster_settings(view).spec.ingress
-    nodes = view.list(Node) if wanted.enabled else []
-    return [node for node in nodes if wanted.node_selector.items() <= node.metadata.labels.items()]
+    spec = settings.cluster_settings(view).spec
+    selector = spec.ingress.node_selector if spec.ingress.enabled else spec.gateway.node_selector
+    nodes = view.list(Node) if spec.ingress.enabled or survey(view).shared else []
+    return [node for node in nodes if selector.items() <= node.metadata.labels.items()]
 
 
 def configurations(view: View) -> dict[str, dict[str, bytes] | None]:
     """Return the data of the proxies' Secrets by their names; None for one that no node needs."""
     ingress_settings = settings.cluster_settings(view).spec.ingress
     own = pods.node_proxies(ingress_settings).secret
-    if not ingress_settings.enabled:
+    listeners = shared.beside(view, routing.ingress_routes(view).listeners if ingress_settings.enabled else ())
+    if not listeners:
         return {own: None, names.CADDY_CONFIG: None}
-    listeners = routing.ingress_routes(view).listeners
     have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
     for_caddy = None
-    if False in have_haproxy:
+    if False in have_haproxy and ingress_settings.enabled:
         config = caddy.config(view, beside_haproxy=True in have_haproxy)
         for_caddy = {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
     return {own: secret.config_data(routes_of(view, listeners)), names.CADDY_CONFIG: for_caddy}
@@ -106,7 +113,7 @@ def configurations(view: View) -> dict[str, dict[str, bytes] | None]:
 
 def affected(change: Change, view: View) -> Iterator[Key]:
     kind, namespace, name = change.key
-    if kind in _RARE:
+    if kind in _RARE or (_may_share(view) and changes_routes(change, view)):
         yield _ALL
     elif kind == "Pod":
         stored = change.after or change.before
@@ -115,9 +122,14 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     elif (
         (namespace == names.NAMESPACE and name in _OWN)
         or (namespace, name) == API_SERVICE  # its addresses are forbidden to external names
-        or (kind != "ConfigMap" and _is_named(view, kind, namespace, name))
+        or (kind in ("EndpointSlice", "Secret", "Service") and _is_named(view, kind, namespace, name))
     ):
         yield _ALL
+
+
+def _may_share(view: View) -> bool:
+    spec = settings.cluster_settings(view).spec
+    return bool(spec.gateway.enabled) and not spec.load_balancer.pools
 
 
 def all_keys(view: View) -> Iterable[Key]:
@@ -159,7 +171,7 @@ def _status_writes(served: Iterable[Ingress], status: IngressStatus) -> list[Wri
     return [UpdateStatus(msgspec.structs.replace(each, status=status)) for each in served if each.status != status]
 
 
-def _addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:
+def node_addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:
     """Return the addresses of nodes whose proxy answers: external ones if there are any, else internal ones."""
     ready = {pod.spec.node_name for pod in running if pod.is_ready}
     addresses = set()
@@ -175,11 +187,17 @@ def _status(addresses: Iterable[str]) -> IngressStatus:
     return IngressStatus(load_balancer=IngressLoadBalancerStatus(ingress=places))
 
 
+def problems(view: View) -> dict[str, tuple[str, ...]]:
+    """Return for each Ingress (namespace/name) what of it is not served."""
+    own, taken = routing.ingress_routes(view).problems, shared.taken_from_ingresses(view)
+    return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
+
+
 def _complaints(view: View, served: Iterable[Ingress]) -> dict[bytes, PlannedEvent]:
-    wanted, found = routing.ingress_routes(view), {}
+    wanted, unserved, found = routing.ingress_routes(view), problems(view), {}
     for ingress in served:
         name = routing.full_name(ingress)
-        for reason, texts in (("NotServed", wanted.problems), ("AnnotationIgnored", wanted.ignored)):
+        for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", wanted.ignored)):
             for text in texts.get(name, ())[:_EVENTS_MAX]:
                 mark = hashlib.sha256(f"{name} {ingress.metadata.uid} {text}".encode()).digest()[:_TOLD_BYTES]
                 found[mark] = PlannedEvent(ingress, "Warning", reason, text)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from orchestr8.master.controllers.proxy import filters, quoting
 from orchestr8.master.controllers.proxy.files import Files, digest
 from orchestr8.master.controllers.proxy.filters import REQUEST, RESPONSE
@@ -44,8 +46,10 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
     return [*_timeouts(rule.timeouts), *lines, *_shares(rule, files, is_http=True)]
 
 
-def tcp_lines(rule: Rule, files: Files) -> list[str]:
-    """Return the backend for connections whose bytes are passed on."""
+def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
+    """Return the backend for connections whose bytes are passed on; only decrypted ones are encrypted anew."""
+    if not is_decrypted:
+        rule = replace(rule, backends=tuple(replace(each, tls=None) for each in rule.backends))
     lines = ["mode tcp", "retry-on conn-failure", "tcp-request inspect-delay 10s"]
     for word, networks in (("if", rule.access.denied), ("unless", rule.access.allowed)):
         if networks:
@@ -111,7 +115,7 @@ def _servers(rule: Rule, backends: Sequence[Backend], files: Files, *, is_http: 
     heaviest = max((each.weight / len(each.addresses) for each in backends if each.addresses), default=1)
     lines = []
     for index, backend in enumerate(backends):
-        options = _protocol(backend, files) if is_http else ""
+        options = _protocol(backend, files, is_http=is_http)
         servers = []
         if backend.external is not None:
             # It dials what set-dst has named. Without weight no other share is sent here, where none is named.
@@ -122,16 +126,16 @@ def _servers(rule: Rule, backends: Sequence[Backend], files: Files, *, is_http: 
             endpoint = quoting.endpoint(address, port)
             line = f"server s{index}-{number} {endpoint}{options}{f' weight {weight}' if len(backends) > 1 else ''}"
             servers.append(f"{line} cookie {digest(endpoint)}" if rule.session is not None and is_http else line)
-        trusts_system = is_http and backend.tls is not None and backend.tls.authorities == ""
+        trusts_system = backend.tls is not None and backend.tls.authorities == ""
         lines += [".if defined(AUTHORITIES)", *servers, ".endif"] if trusts_system else servers
     return lines
 
 
-def _protocol(backend: Backend, files: Files) -> str:
+def _protocol(backend: Backend, files: Files, *, is_http: bool) -> str:
     tls = backend.tls
     if tls is None:
-        return " proto h2" if backend.http2 else ""
-    options = f" ssl alpn {'h2' if backend.http2 else 'h2,http/1.1'}"
+        return " proto h2" if backend.http2 and is_http else ""
+    options = f" ssl alpn {'h2' if backend.http2 else 'h2,http/1.1'}" if is_http else " ssl"
     if tls.server_name:  # HAProxy verifies the name that it sends
         options += f" sni str({quoting.host(tls.server_name)})"
     if tls.client_certificate is not None:

@@ -117,7 +117,8 @@ def _by_server_name(port: int, sites: Sequence[order.Site], tls: str, files: Fil
             outer.append(f"{number} {files.section('backend', lines)}")
         if listener.protocol == "TLS" and site.steps:
             with contextlib.suppress(quoting.Unfit):
-                backend = files.section("backend", backends.tcp_lines(site.steps[0][1], files))
+                lines = backends.tcp_lines(site.steps[0][1], files, is_decrypted=bool(listener.certificates))
+                backend = files.section("backend", lines)
                 (ended if listener.certificates else outer).append(f"{number} {backend}")
     waiting = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
     choice = _tcp("req.ssl_sni,lower", sites, outer, files)

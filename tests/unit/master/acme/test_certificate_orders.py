@@ -9,13 +9,15 @@ from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.master.acme import certificate_orders
 from orchestr8.master.acme.certificate_orders import HOSTS_ANNOTATION, RENEW_AT_ANNOTATION, CertificateOrder
 from orchestr8.master.controllers import ingress as names
+from orchestr8.store.command import Key
 from tests.unit.master.controllers.ingress.objects import NOW, ingress, service, tls, view_of
 
 DIRECTORY = "https://ca.example.com/dir"
 ACME = AcmeSettings(directory=DIRECTORY)
+ON = {"kind": "ClusterSettings", "metadata": {"name": "cluster"}, "spec": {"ingress": {"enabled": True}}}
 A = service("a", "10.96.0.1")
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["h.com", "H.com"], "secretName": "t"}])
-WANTED = CertificateOrder(namespace="shop", secret="t", ingress="web", hosts=("h.com",))
+WANTED = CertificateOrder(namespace="shop", secret="t", subject=Key("Ingress", "shop", "web"), hosts=("h.com",))
 
 
 def ours(hosts: str = "h.com", directory: str = DIRECTORY, *, days: int = 30) -> dict[str, Any]:
@@ -30,7 +32,7 @@ def ours(hosts: str = "h.com", directory: str = DIRECTORY, *, days: int = 30) ->
 
 
 def orders(*objects: Any, settings: AcmeSettings = ACME) -> list[CertificateOrder]:
-    return certificate_orders.due_orders(view_of(A, *objects), settings, NOW)
+    return certificate_orders.due_orders(view_of(ON, A, *objects), settings, NOW)
 
 
 def test_a_secret_that_is_missing_is_ordered_with_all_its_hosts() -> None:

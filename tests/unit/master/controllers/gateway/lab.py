@@ -70,6 +70,7 @@ class Lab:
         self._controllers = [each for each in every if each.name in _RUNNING]
         self._seen, self._offered = 0, None
         self.events = []
+        self._look_at_everything("role")
         made, addresses = node("n1"), (NodeAddress(type="InternalIP", address=NODE_ADDRESS),)
         status = msgspec.structs.replace(made.status, addresses=addresses, declared_features=(HAPROXY_FEATURE,))
         self.api.store.put(msgspec.structs.replace(made, status=status))
@@ -145,10 +146,13 @@ class Lab:
         """Return whether a look at everything, an hour later, writes nothing."""
         self._clock.jump(3600)
         before = self.api.store.revision
-        for controller in self._controllers:
-            for key in controller.all_keys(self.view) if controller.name.startswith(("gateway", "ingress")) else ():
-                self._look(controller, key)
+        self.run(self._look_at_everything, ("gateway", "ingress"))
         return self.api.store.revision == before
+
+    def _look_at_everything(self, names):
+        for controller in self._controllers:
+            for key in list(controller.all_keys(self.view)) if controller.name.startswith(names) else ():
+                self._look(controller, key)
 
     def _look(self, controller, key):
         plan = within_namespace_limits(self.view, key, controller.decide(self.view, key, self.now), self.now.wall)

@@ -1,0 +1,52 @@
+"""Find what of Gateway API is not served, by the conditions that its controller has written. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+from typing import Any
+
+from orchestr8.master.controllers.gateway import CONTROLLER, objects
+from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.status import HOST_CONFLICT
+from orchestr8.master.controllers.gateway.survey import survey
+from orchestr8.problems import Problem
+from orchestr8.store.view import View
+
+_GOOD = ("Accepted", "Programmed", "ResolvedRefs")
+_BAD = ("PartiallyInvalid", HOST_CONFLICT)
+
+
+def unserved_gateways(view: View, now: dt.datetime) -> list[Problem]:
+    """Return a problem for each Gateway, ListenerSet, route and policy of ours that is not served whole."""
+    return view.derived(objects.KINDS | {"ClusterSettings"}, _unserved)
+
+
+def _unserved(view: View) -> list[Problem]:
+    found = survey(view)
+    resources = [
+        *(owner for gateway in found.gateways for owner in (*gateway.listeners, *gateway.outsiders)),
+        *(each.resource for each in found.routes),
+        *(each.resource for each in found.policies),
+    ]
+    return [
+        Problem(
+            reason="NotServed",
+            cause="; ".join(texts),
+            hurts=f"{each.kind.lower()} {each.namespace}/{each.name}",
+            remedy=f"orchestr8 describe {each.kind.lower()} {each.name} -n {each.namespace}",
+        )
+        for each in resources
+        if (texts := dict.fromkeys(_complaints(each)))
+    ]
+
+
+def _complaints(resource: Resource[Any]) -> Iterator[str]:
+    status = resource.obj.status or {}
+    entries = [*status.get("parents", ()), *status.get("ancestors", ())]
+    for part in (*status.get("listeners", ()), status, *(e for e in entries if e.get("controllerName") == CONTROLLER)):
+        for condition in part.get("conditions", ()):
+            # What only sums up the listeners has been told by them.
+            is_sum = condition.get("reason", "").startswith("ListenersNot")
+            if not is_sum and condition.get("type") in {"True": _BAD, "False": _GOOD}.get(condition.get("status"), ()):
+                yield condition.get("message", "")

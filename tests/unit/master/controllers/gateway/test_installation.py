@@ -1,0 +1,99 @@
+"""Switching Gateway API on and off, beside definitions of others."""
+
+from __future__ import annotations
+
+import json
+import lzma
+
+from orchestr8.api.custom.definition import CustomResourceDefinition
+from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.controllers.gateway import installation
+from tests.unit.master.controllers.gateway.lab import path, running_lab
+from tests.unit.master.controllers.gateway.manifests import ALL, GROUP, gateway, listener, listener_set, route
+
+KIND = "CustomResourceDefinition"
+ROUTES, GRANTS = f"httproutes.{GROUP}", f"referencegrants.{GROUP}"
+BUNDLE = f"{GROUP}/bundle-version"
+
+
+def shipped(name, version=installation.VERSION):
+    found = next(
+        each
+        for each in json.loads(lzma.decompress(installation.PACKED.read_bytes()))
+        if each["metadata"]["name"] == name
+    )
+    found["metadata"]["annotations"][BUNDLE] = version
+    return found
+
+
+def version_of(lab, name):
+    return lab.view.get(CustomResourceDefinition, "", name).metadata.annotations[BUNDLE]
+
+
+def test_nothing_is_installed_or_read_until_it_is_switched_on_and_what_is_there_stays(monkeypatch):
+    with running_lab() as lab:
+        lab.apply(shipped(GRANTS, "v1.9.0"))
+        theirs = lab.view.stored(KIND, "", GRANTS)
+        with monkeypatch.context() as patched:
+            patched.delattr(installation, "PACKED")
+            lab.configure(ingress={"enabled": True})
+            assert lab.view.count(KIND) == 1 and lab.has_missed_nothing()
+        lab.configure(gateway={"enabled": True})
+        assert sorted(each.name for each in lab.view.stored_list(KIND)) == sorted(installation.NAMES)
+        assert lab.view.stored(KIND, "", GRANTS) is theirs and version_of(lab, ROUTES) == installation.VERSION
+        assert lab.says("GatewayClass", "orchestr8") == {
+            "Accepted": "Accepted",
+            "SupportedVersion": "not UnsupportedVersion",
+        }
+        monkeypatch.delattr(installation, "PACKED")
+        assert lab.has_missed_nothing()
+
+
+def test_what_ships_is_of_the_stated_release_and_passes_the_api_unchanged(lab):
+    for name in installation.NAMES:
+        sent, stored = shipped(name), lab.get(KIND, name)
+        assert stored["metadata"]["annotations"][BUNDLE] == installation.VERSION
+        sent["metadata"]["resourceVersion"] = stored["metadata"]["resourceVersion"]
+        assert lab.run(lab.api.made, "PUT", f"{path(KIND, name)}?dryRun=All", sent)["spec"] == stored["spec"]
+
+
+def test_only_what_an_earlier_release_of_ours_installed_is_brought_up_to_date(lab):
+    lab.patch(KIND, GRANTS, {"metadata": {"annotations": {BUNDLE: "v1.5.0"}}})
+    assert version_of(lab, GRANTS) == "v1.5.0"
+    lab.patch(KIND, GRANTS, {"metadata": {"annotations": {"orchestr8.io/installed-bundle": "v1.5.0"}}})
+    assert version_of(lab, GRANTS) == installation.VERSION
+
+
+def test_a_newer_release_can_be_applied_over_ours(lab):
+    newer = shipped(GRANTS, "v1.7.0")
+    applying = f"{path(KIND, GRANTS)}?fieldManager=kubectl&force=true"
+    lab.run(lab.api.made, "PATCH", applying, newer, content_type="application/apply-patch+yaml")
+    lab.apply(gateway(), route())
+    assert (version_of(lab, GRANTS), lab.reaches()) == ("v1.7.0", "v1")
+
+
+def test_switching_off_deletes_what_was_made_for_gateways_and_nobody_s_objects(lab):
+    lab.apply(gateway(allowedListeners=ALL), listener_set("more", listener(port=81)), route())
+    before = set(lab.stored())
+    lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"enabled": False}}})
+    assert sorted(key.name for key in before - set(lab.stored())) == [
+        *("gateway-n1", "main-orchestr8", "main-orchestr8-ipv4", "orchestr8-gateway-haproxy")
+    ]
+    pending = {"Accepted": "unknown Pending", "Programmed": "unknown Pending"}
+    assert (lab.says("Gateway", "main"), lab.says("ListenerSet", "more"), lab.parents()) == (pending, pending, [])
+    assert "addresses" not in lab.get("Gateway", "main")["status"]
+    lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"enabled": True}}})
+    assert lab.reaches() == "v1"
+
+
+def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(lab):
+    def may(role, obj):
+        binding = {"metadata": {"generateName": "b"}, "subjects": [{"kind": "User", "name": role}]}
+        binding["roleRef"] = {"kind": "ClusterRole", "name": role}
+        lab.run(lab.api.made, "POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", binding)
+        who = ClientCertificate(role, ())
+        assert lab.run(lab.api.call, "GET", path(obj["kind"]), who=who).status == 200
+        return lab.run(lab.api.call, "POST", f"{path(obj['kind'])}?dryRun=All", obj, who=who).status == 201
+
+    allowed = {role: (may(role, route()), may(role, gateway())) for role in ("view", "edit", "admin")}
+    assert allowed == {"view": (False, False), "edit": (True, False), "admin": (True, True)}
