@@ -11,10 +11,10 @@ from orchestr8.master.acme.certificate_orders import HOSTS_ANNOTATION, RENEW_AT_
 from orchestr8.master.controllers import ingress as names
 from orchestr8.store.command import Key
 from tests.unit.master.controllers.ingress.objects import NOW, ingress, service, tls, view_of
+from tests.unit.master.controllers.ingress.objects import settings as switched_on
 
 DIRECTORY = "https://ca.example.com/dir"
 ACME = AcmeSettings(directory=DIRECTORY)
-ON = {"kind": "ClusterSettings", "metadata": {"name": "cluster"}, "spec": {"ingress": {"enabled": True}}}
 A = service("a", "10.96.0.1")
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"), tls=[{"hosts": ["h.com", "H.com"], "secretName": "t"}])
 WANTED = CertificateOrder(namespace="shop", secret="t", subject=Key("Ingress", "shop", "web"), hosts=("h.com",))
@@ -32,7 +32,7 @@ def ours(hosts: str = "h.com", directory: str = DIRECTORY, *, days: int = 30) ->
 
 
 def orders(*objects: Any, settings: AcmeSettings = ACME) -> list[CertificateOrder]:
-    return certificate_orders.due_orders(view_of(ON, A, *objects), settings, NOW)
+    return certificate_orders.due_orders(view_of(switched_on(), A, *objects), settings, NOW)
 
 
 def test_a_secret_that_is_missing_is_ordered_with_all_its_hosts() -> None:

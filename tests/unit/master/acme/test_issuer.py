@@ -29,7 +29,7 @@ from tests.unit.master.nodes.fakes import FakeStore
 MINUTE, HOUR = 60, 3_600
 PROXY = {
     "kind": "Pod",
-    "metadata": {"name": "proxy", "namespace": names.NAMESPACE, "labels": {names.POD_LABEL: "w1"}},
+    "metadata": {"name": "proxy", "namespace": names.NAMESPACE, "labels": {names.POD_LABEL: "proxy"}},
     "status": {"hostIP": "127.0.0.1", "conditions": [{"type": "Ready", "status": "True"}]},
 }
 

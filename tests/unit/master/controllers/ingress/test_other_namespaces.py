@@ -167,7 +167,8 @@ def test_a_key_that_the_proxy_cannot_read_costs_only_its_own_site(served, curve:
 
 
 def test_nobody_orders_a_certificate_for_a_host_of_another_namespace() -> None:
-    view = view_of(site("shop", "shop.com", "mine"), site("thief", "x.com", "theirs", minute=1, tls_host="shop.com"))
+    thief = site("thief", "x.com", "theirs", minute=1, tls_host="shop.com")
+    view = view_of(settings(), site("shop", "shop.com", "mine"), thief)
     orders = certificate_orders.due_orders(view, AcmeSettings(directory="https://acme.example.com/dir"), NOW)
     assert [order.name for order in orders] == ["shop/mine"]
 
