@@ -133,7 +133,8 @@ class ApiHandler:
             response = error_response(self._internal_error(request, error))
         if request.headers.get("user-agent", "").startswith(_OUR_CLIENT):
             response = with_headers(response, ((_MASTERS_HEADER, self._deps.masters.fingerprint()),))
-        if self._deps.audit is not None and is_recorded(request, target):
+        # Anybody may ask below /ui, and could so push the records of others out of the log.
+        if self._deps.audit is not None and is_recorded(request, target) and not is_dashboard_path(request.path):
             response = await self._with_audit_record(self._deps.audit, request, target, response)
         self._paths.metrics.requests.count(
             request, target, getattr(response, "status", 101), trio.current_time() - began

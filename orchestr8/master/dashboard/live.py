@@ -4,12 +4,13 @@ Each parameter ``watch`` is the path of a list, with its selectors and the resou
 ordinary watch with the caller's rights. A browser that wants something else opens the stream anew, at any master.
 
     event: watch      {"index": 0, "event": {"type": ..., "object": ...}}   a refusal is of the type ERROR
-    event: problems   as /orchestr8/v1/problems, whenever they differ
+    event: problems   {"problems", "total", "summary"}, as /orchestr8/v1/problems has them, whenever they differ
     event: pulse      {"time", "revision", "master", "quorum", "ageSeconds"}, so that silence means something
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import msgspec
@@ -18,6 +19,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.streams import RECHECK_SECONDS
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Response, Send, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, resource_target
@@ -27,7 +29,6 @@ from orchestr8.wakeup import next_tick
 
 _PULSE_SECONDS = 2.0
 _PROBLEMS_SECONDS = 0.25  # how often it looks whether the shared list is a new one
-_SUMMARY = ("quorum", "pods")
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -90,12 +91,17 @@ class _Stream:
             await trio.sleep_until(next_tick(_PULSE_SECONDS))
 
     async def _problems(self) -> None:
-        seen, sent = None, b""
+        """Send the caller's problems when they differ. To filter them costs, so that waits for a reason."""
+        recent, seen, sent, check_rights_at = None, None, b"", 0.0
         while True:
-            if (recent := await self._deps.recent_status_fn()) is not seen:
-                seen, report = recent, msgspec.json.encode(_steady(await visible_problems(self._deps, self._call)))
-                if report != sent:
-                    await self._send(b"problems", sent := report)
+            if (newest := await self._deps.recent_status_fn()) is not recent:
+                recent, state = newest, (newest.problems, _summary(newest.status))
+                if state != seen or trio.current_time() >= check_rights_at:
+                    seen, check_rights_at = state, trio.current_time() + RECHECK_SECONDS
+                    own = await visible_problems(self._deps, self._call)
+                    shown = {"problems": own["problems"], "total": own["total"], "summary": _summary(own["status"])}
+                    if (report := msgspec.json.encode(shown)) != sent:
+                        await self._send(b"problems", sent := report)
             await trio.sleep(_PROBLEMS_SECONDS)
 
     async def _watch(self, index: int, path: str, query: str) -> None:
@@ -113,15 +119,15 @@ class _Stream:
             await forward(b'{"type":"ERROR","object":%b}' % response.body.strip())
 
 
-def _steady(report: dict[str, Any]) -> dict[str, Any]:
-    """Return the problems with as much of the status as the first page shows, and without what changes all the time."""
-    summary = None
-    if status := report["status"]:
-        backup, nodes, masters = status.get("backup"), status["nodes"], status["masters"]
-        summary = {
-            **{name: status[name] for name in _SUMMARY},
-            "nodes": {"ready": sum(each["ready"] for each in nodes), "all": len(nodes)},
-            "masters": {"ready": sum(each["connected"] for each in masters), "all": len(masters)},
-            "backupMinutes": backup["ageSeconds"] // 60 if backup and backup["newest"] else None,
-        }
-    return {"problems": report["problems"], "total": report["total"], "summary": summary}
+def _summary(status: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    """Return as much of the status as the first page shows, without what changes all the time."""
+    if not status:
+        return None
+    backup, nodes, masters = status.get("backup"), status["nodes"], status["masters"]
+    return {
+        "quorum": status["quorum"],
+        "pods": status["pods"],
+        "nodes": {"ready": sum(each["ready"] for each in nodes), "all": len(nodes)},
+        "masters": {"ready": sum(each["connected"] for each in masters), "all": len(masters)},
+        "backupMinutes": backup["ageSeconds"] // 60 if backup and backup["newest"] else None,
+    }

@@ -100,3 +100,8 @@ def test_a_certificate_logs_in_by_itself_but_not_for_another_site(cluster, peopl
         with page.expect_response(link) as answer:
             page.evaluate("(url) => void fetch(url, {method: 'POST', mode: 'no-cors', credentials: 'include'})", link)
         assert answer.value.status == status
+    socket = f"{visit.server().replace('https', 'wss')}/api/v1/namespaces/shop/pods/none/exec?command=id&stdout=1"
+    for page, refusal in ((tab.page, "response code: 404"), (elsewhere.page, "Authentication failed")):
+        with page.expect_console_message(lambda message: "WebSocket" in message.text) as said:
+            page.evaluate("(url) => void new WebSocket(url, 'v5.channel.k8s.io')", socket)
+        assert refusal in said.value.text

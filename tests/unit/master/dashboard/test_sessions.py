@@ -1,5 +1,7 @@
 """A session has the rights of the credential behind it, at every master, and for no longer than that holds."""
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 
@@ -148,6 +150,14 @@ async def test_the_namespaces_are_those_of_the_users_bindings():
         (False, ["other"]),
         (False, []),
     ]
+
+
+async def test_the_audit_log_has_who_asked_for_a_link_and_nothing_of_strangers():
+    entries = []
+    m1, _ = masters(audit=SimpleNamespace(record=entries.append))
+    code = await new_code(m1)
+    await open_link(m1, "wrong")
+    assert [each.user for each in entries] == ["root"] and code not in repr(entries)
 
 
 async def test_who_cannot_log_in():
