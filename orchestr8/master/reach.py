@@ -8,19 +8,19 @@ network and the node itself are outside of all policies, and are not listed.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import cache
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 import msgspec
 
 from orchestr8.addresses import parse_address, parse_network
+from orchestr8.api import selectors
 from orchestr8.api.network.allowed_traffic import (
     AllowedTraffic,
     PodPolicy,
     PortRange,
     is_covered,
     resolve_policies,
-    selects,
 )
 from orchestr8.api.network.policy import NetworkPolicy, peer_selections
 from orchestr8.api.pods.pod import Pod
@@ -30,6 +30,7 @@ from orchestr8.master.problems.cluster import top_owner
 from orchestr8.store.view import View
 
 Ports = tuple[PortRange, ...]
+Verdict = tuple[Ports, str]  # the open ports, and without any the side that closes
 Clauses = tuple[AllowedTraffic, ...] | None  # None: not isolated
 
 _LAST_PORT = 65_535
@@ -75,8 +76,21 @@ class Reach(msgspec.Struct, frozen=True):
     egress: Direction
 
 
-def reach_of(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Reach:
-    """Return the pod's peers in the namespaces that ``is_visible`` accepts.
+@dataclass(frozen=True, slots=True)
+class Neighbourhood:
+    """Holds all that the answer follows from, so that it can be computed while the state changes.
+
+    ``others``: each pod with its top owner. ``policies`` and ``labels`` are by namespace.
+    """
+
+    pod: Pod
+    others: Sequence[tuple[Pod, str]]
+    policies: Mapping[str, Sequence[NetworkPolicy]]
+    labels: Mapping[str, dict[str, str]]
+
+
+def neighbourhood_of(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Neighbourhood:
+    """Return the pod and those of the namespaces that ``is_visible`` accepts.
 
     Raises NotFound, and BadRequest for a pod that has no address of its own.
     """
@@ -87,38 +101,70 @@ def reach_of(view: View, namespace: str, name: str, is_visible: Callable[[str], 
         raise BadRequest(f"pod {name} uses the network of its node, where no NetworkPolicy applies")
     if not _has_own_address(pod):
         raise BadRequest(f"pod {name} has no address at the moment: ask about one that runs")
-    is_visible = cache(is_visible)
-    others = [
-        each
-        for each in view.list(Pod)
-        if each.metadata.uid != pod.metadata.uid and _has_own_address(each) and is_visible(each.metadata.namespace)
-    ]
-    policies = view.list(NetworkPolicy)
-    connections = _Connections(view, [pod, *others], policies)
-    owners = [top_owner(view, each) for each in others]
-    own = connections.policy_of(pod)
-    return Reach(
-        name,
-        tuple(each.metadata.name for each in view.list(NetworkPolicy, namespace) if selects(each, pod)),
-        _direction(own.ingress, owners, (connections.between(each, pod) for each in others)),
-        _direction(own.egress, owners, (connections.between(pod, each) for each in others)),
+    pods = [each for each in view.list(Pod) if each.metadata.uid != pod.metadata.uid and _has_own_address(each)]
+    spaces = {namespace, *filter(is_visible, {each.metadata.namespace for each in pods})}
+    return Neighbourhood(
+        pod,
+        [(each, top_owner(view, each)) for each in pods if each.metadata.namespace in spaces],
+        {each: view.list(NetworkPolicy, each) for each in spaces},
+        {each: labels_of_namespace(view, each) for each in spaces},
     )
+
+
+def reach_of(around: Neighbourhood, check_cpu_time: Callable[[], None]) -> Reach:
+    """Return the pod's peers. Pods that no policy can tell apart are decided once."""
+    pod, connections = around.pod, _Connections(around)
+    own = connections.policy_of(pod)
+    names_addresses = any(each.networks is not None for each in (*(own.ingress or ()), *(own.egress or ())))
+    decided: dict[Hashable, tuple[Verdict, Verdict]] = {}
+    incoming: Counter[tuple[str, Verdict]] = Counter()
+    outgoing: Counter[tuple[str, Verdict]] = Counter()
+    for other, owner in around.others:
+        addresses = pod_ips(other)
+        key = _likeness(other), addresses if names_addresses else tuple(":" in each for each in addresses)
+        if key not in decided:
+            check_cpu_time()
+            decided[key] = connections.between(other, pod), connections.between(pod, other)
+        incoming[owner, decided[key][0]] += 1
+        outgoing[owner, decided[key][1]] += 1
+    policies = tuple(each.metadata.name for each in connections.selecting(pod))
+    return Reach(pod.metadata.name, policies, _direction(own.ingress, incoming), _direction(own.egress, outgoing))
+
+
+def _likeness(pod: Pod) -> Hashable:
+    """Return what policies can see of a pod, but for its addresses."""
+    containers = pod.spec.init_and_main_containers
+    ports = tuple((port.name, port.protocol, port.container_port) for each in containers for port in each.ports)
+    return pod.metadata.namespace, frozenset(pod.metadata.labels.items()), ports
 
 
 class _Connections:
     """Decides on which ports one pod may connect to another."""
 
-    def __init__(self, view: View, pods: Sequence[Pod], policies: Sequence[NetworkPolicy]) -> None:
-        resolved = resolve_policies(pods, policies, ())
-        self._policies = {each.pod_uid: each for each in resolved.pods}
-        self._protocols = resolved.protocols
-        self._selections = {each.id: each for policy in policies for each in peer_selections(policy)}
-        self._labels = cache(lambda namespace: labels_of_namespace(view, namespace))
+    def __init__(self, around: Neighbourhood) -> None:
+        self._labels = around.labels
+        self._selectors = {
+            namespace: [(selectors.from_object(each.spec.pod_selector), each) for each in policies]
+            for namespace, policies in around.policies.items()
+        }
+        everywhere = (policy for policies in around.policies.values() for policy in policies)
+        self._selections = {each.id: each for policy in everywhere for each in peer_selections(policy)}
+        self._protocols: dict[str, str] = {}
+        self._resolved: dict[Hashable, PodPolicy] = {}
+
+    def selecting(self, pod: Pod) -> list[NetworkPolicy]:
+        candidates = self._selectors[pod.metadata.namespace]
+        return [policy for selector, policy in candidates if selector.matches(pod.metadata.labels)]
 
     def policy_of(self, pod: Pod) -> PodPolicy:
-        return self._policies.get(pod.metadata.uid, _NOT_ISOLATED)
+        key = _likeness(pod)
+        if key not in self._resolved:
+            resolved = resolve_policies((pod,), self.selecting(pod), ())
+            self._protocols |= resolved.protocols
+            self._resolved[key] = next(iter(resolved.pods), _NOT_ISOLATED)
+        return self._resolved[key]
 
-    def between(self, sender: Pod, receiver: Pod) -> tuple[Ports, str]:
+    def between(self, sender: Pod, receiver: Pod) -> Verdict:
         """Return the ports that are open in any family of addresses, and which side closes if there are none."""
         egress, ingress = self.policy_of(sender).egress, self.policy_of(receiver).ingress
         if egress is None and ingress is None:
@@ -144,7 +190,7 @@ class _Connections:
             return ()
         if clause.peer_set:
             selection = self._selections[clause.peer_set]
-            if not is_peer(selection, peer, self._labels(peer.metadata.namespace)):
+            if not is_peer(selection, peer, self._labels[peer.metadata.namespace]):
                 return ()
             if clause.with_ports:
                 protocol = self._protocols[clause.peer_set]
@@ -152,8 +198,7 @@ class _Connections:
         return _ports_of(clause)
 
 
-def _direction(clauses: Clauses, owners: Sequence[str], verdicts: Iterable[tuple[Ports, str]]) -> Direction:
-    counted = Counter(zip(owners, verdicts, strict=True))
+def _direction(clauses: Clauses, counted: Counter[tuple[str, Verdict]]) -> Direction:
     peers = [Peers(owner, pods, _texts(ports), closed_by) for (owner, (ports, closed_by)), pods in counted.items()]
     peers.sort(key=lambda each: (not each.ports, each.workload, each.ports))
     outside = (

@@ -100,7 +100,7 @@ def resolve_policies(
     protocols: dict[str, str] = {}
     shared = _SharedClauses(protocols)
     for pod in sorted(pods, key=lambda each: each.metadata.uid):
-        selecting = [each for each in by_namespace.get(pod.metadata.namespace, ()) if selects(each, pod)]
+        selecting = [each for each in by_namespace.get(pod.metadata.namespace, ()) if _selects(each, pod)]
         if selecting and is_covered(pod):
             pod_policies.append(_pod_policy(pod, selecting, shared))
     used = {
@@ -152,7 +152,7 @@ def with_masters(policies: PodPolicies, masters: Iterable[str], own_ips: Collect
     return msgspec.structs.replace(policies, masters=tuple(sorted(addresses)), own_ports=tuple(sorted(own_ports)))
 
 
-def selects(policy: NetworkPolicy, pod: Pod) -> bool:
+def _selects(policy: NetworkPolicy, pod: Pod) -> bool:
     return selectors.from_object(policy.spec.pod_selector).matches(pod.metadata.labels)
 
 

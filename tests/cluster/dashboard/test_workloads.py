@@ -59,7 +59,6 @@ def test_everybody_follows_a_rollout_and_who_may_restarts_scales_and_rolls_back(
         expect(tab.page.get_by_role("dialog").locator(".added")).to_contain_text([BUSYBOX])
         if who == "admin":
             tab.check_accessibility()
-            tab.screenshot("rollback")
         submit(tab, "Roll back")
         assert _template(shop)["spec"]["containers"][0]["image"] == BUSYBOX
         expect(fact(viewer, "State")).to_have_text("Ready")
@@ -90,7 +89,6 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     expect(fact(tab, "Annotations")).to_contain_text(HOSTILE_SHOWN)
     check_commands(tab, PAGE)
     tab.check_accessibility()
-    tab.screenshot("workload")
     expect(open_tab(tab, "Timeline")).to_contain_text("by member")
     button(tab.page.locator(".page-head"), "Edit").click()
     expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile(MISSING))

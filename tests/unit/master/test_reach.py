@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orchestr8.api.meta import LabelSelector
+from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.errors import BadRequest
-from orchestr8.master.reach import Addresses, Peers, reach_of
+from orchestr8.master.reach import Addresses, Peers, neighbourhood_of, reach_of
 from tests.cluster.policy.test_truth_table import CASES
 from tests.unit.worker.network.policy.test_policies import anything
 from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
@@ -18,6 +18,10 @@ NINE = [
     *(namespace(space, ns=space) for space in SPACES),
     *(pod(space, name, "w1" if name == "a" else "w2", pod=name) for space in SPACES for name in NAMES),
 ]
+
+
+def _reach(view, namespace, name, is_visible, step=lambda: None):
+    return reach_of(neighbourhood_of(view, namespace, name, is_visible), step)
 
 
 def _is_open(ports, protocol, port):
@@ -34,7 +38,7 @@ def _check(objects):
         if each.status.pod_ip and not each.spec.host_network
     }
     for own in running.values():
-        reach = reach_of(cluster.world.view, own.metadata.namespace, own.metadata.name, lambda _: True)
+        reach = _reach(cluster.world.view, own.metadata.namespace, own.metadata.name, lambda _: True)
         for direction, step in ((reach.egress, 1), (reach.ingress, -1)):
             assert len(direction.peers) == len(running) - 1
             for peer in direction.peers:
@@ -62,12 +66,12 @@ def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
     guard = policy("x", "guard", pod_selector=LabelSelector(match_labels={"pod": "a"}), ingress=(rule,))
     silent = policy("y", "silent", pod_selector=LabelSelector(), policy_types=("Egress",))
     view = TwoNodes(pod("x", "a", pod="a"), pod("x", "b"), pod("y", "a"), pod("z", "a"), guard, silent).world.view
-    reach = reach_of(view, "x", "a", lambda space: space != "z")
+    reach = _reach(view, "x", "a", lambda space: space != "z")
     assert reach.policies == ("guard",)
     assert reach.ingress.peers == (Peers("pod x/b", 1, (), "ingress"), Peers("pod y/a", 1, (), "egress and ingress"))
     assert reach.ingress.outside == (Addresses(("192.0.2.0/24",), ("TCP 80-90",)),)
     assert not reach.egress.isolated and reach.egress.outside == (Addresses((), ("all",)),)
-    assert reach_of(view, "x", "b", lambda space: space == "y").ingress.peers == (Peers("pod y/a", 1, (), "egress"),)
+    assert _reach(view, "x", "b", lambda space: space == "y").ingress.peers == (Peers("pod y/a", 1, (), "egress"),)
 
 
 @pytest.mark.parametrize(
@@ -75,4 +79,12 @@ def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
 )
 def test_a_pod_without_an_address_of_its_own_is_refused(how, words):
     with pytest.raises(BadRequest, match=words):
-        reach_of(TwoNodes(pod("x", "a", **how)).world.view, "x", "a", lambda _: True)
+        _reach(TwoNodes(pod("x", "a", **how)).world.view, "x", "a", lambda _: True)
+
+
+def test_pods_that_are_alike_are_decided_once_and_the_time_is_checked_before_each_decision():
+    replicas = [with_metadata(pod("x", "b", app=str(n % 2)), name=f"p{n}", uid=f"u{n}") for n in range(20)]
+    steps = []
+    view = TwoNodes(pod("x", "a"), *replicas, *CASES["nobody comes"]).world.view
+    assert len(_reach(view, "x", "a", lambda _: True, lambda: steps.append(1)).ingress.peers) == 20
+    assert len(steps) == 2

@@ -6,18 +6,21 @@ GET /orchestr8/v1/reach/NAMESPACE/POD    who may talk to it, and to whom it may 
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.messages import Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.problems.cluster import explain_pod, pod_problem
-from orchestr8.master.reach import reach_of
+from orchestr8.master.reach import neighbourhood_of, reach_of
 from orchestr8.master.scheduler import explain
 from orchestr8.problems import problem_json
 
@@ -53,7 +56,8 @@ async def reach(deps: ApiDeps, call: Call) -> Response:
     def is_visible(other: str) -> bool:
         return all(map(call.may, _rights_to_see_peers(other)))
 
-    answer = msgspec.to_builtins(reach_of(deps.store.view(), namespace, name, is_visible))
+    around = neighbourhood_of(deps.store.view(), namespace, name, is_visible)
+    answer = msgspec.to_builtins(await run_within_cpu_limit(partial(reach_of, around), "the NetworkPolicies"))
     return Response(body=msgspec.json.encode({**answer, "allNamespaces": is_visible("")}))
 
 
