@@ -55,7 +55,6 @@ def test_a_member_reviews_an_edit_and_loses_no_text_to_a_conflict_or_a_new_login
     expect(area).to_have_value(mine)
     assert page.locator("main img").count() == 0
     tab.check_accessibility()
-    tab.screenshot("edit-conflict")
     press(page, "Merge both changes")
     expect(page.locator(".diff .added")).to_have_text("+   replicas: 1")
 

@@ -23,9 +23,9 @@ def repository(tmp_path, monkeypatch):
     assert not list(scratch.iterdir())
 
 
-async def failure_of(repository, secret=None, **spec):
+async def failure_of(repository, data=None, **spec):
     with pytest.raises(SourceFailure) as caught:
-        await git.read_commit(SourceSpec(url=repository.url, **spec), secret or {}, None)
+        await git.read_commit(SourceSpec(url=repository.url, **spec), data or {}, None)
     return f"{caught.value.cause}. {caught.value.remedy}"
 
 
