@@ -41,7 +41,7 @@ def source() -> None:
 A private repository:
   orchestr8 create secret generic git --from-literal=username=ann --from-file=password=token.txt
   orchestr8 source add https://git.example.com/shop.git --secret git
-\b
+
 With ssh, the Secret has ssh-privatekey and known_hosts. With ca.crt, https trusts that authority.
 """
 )
