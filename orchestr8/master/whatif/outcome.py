@@ -77,7 +77,7 @@ class ObjectOutcome(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
-class Findings:
+class TrialFindings:
     """Holds what was noticed while the question was put to the copy. Pods are named by their uids.
 
     ``evicted``: by a drain that has yet to be typed. ``held``: pods that should leave their nodes, and may not have.
@@ -94,7 +94,7 @@ class Findings:
     is_complete: bool = False
 
 
-class Outcome(msgspec.Struct, frozen=True, kw_only=True):
+class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the answer, the worst first.
 
     ``harmful``: something would not run, not be reachable or not be done. ``complete``: the copy came to rest within
@@ -113,7 +113,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     refusals: list[ObjectOutcome]
 
 
-async def describe(trial: Trial, findings: Findings, may_read: MayRead, without: Collection[str]) -> Outcome:
+async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, without: Collection[str]) -> TrialOutcome:
     """Return the outcome. ``without``: the nodes that the question takes away, which no remedy may count on."""
     sees_all = may_read("Pod", "", "") and may_read("Node", "", "")
     explain = _Remedies(trial, without) if sees_all else lambda pod: ()
@@ -146,7 +146,7 @@ async def describe(trial: Trial, findings: Findings, may_read: MayRead, without:
         notes.insert(0, "This is more than a master works out at once: the answer shows how far it came. Ask for less")
     if len(pods) > limits.WHATIF_PODS_SHOWN:
         notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
-    return Outcome(
+    return TrialOutcome(
         summary=", ".join(parts) or "No pod would be affected",
         harmful=any((*harms.values(), are_pods_harmed, findings.paralysis, not findings.is_complete)),
         complete=findings.is_complete,
@@ -160,7 +160,7 @@ async def describe(trial: Trial, findings: Findings, may_read: MayRead, without:
     )
 
 
-def _successions(trial: Trial, findings: Findings) -> Iterator[tuple[str, Pod | None, Pod | None]]:
+def _successions(trial: Trial, findings: TrialFindings) -> Iterator[tuple[str, Pod | None, Pod | None]]:
     """Yield each pod that was lost, each new one, and each pair of which one takes the other's place, with its owner.
 
     A pod of a StatefulSet is followed by that of its name, one of a DaemonSet by that on its node, any other by the
@@ -196,7 +196,7 @@ def _in(view: View, pod: Pod) -> Pod | None:
 
 def _pod_outcome(
     trial: Trial,
-    findings: Findings,
+    findings: TrialFindings,
     owner: str,
     old: Pod | None,
     new: Pod | None,
@@ -227,7 +227,7 @@ def _pod_outcome(
     )
 
 
-def _why_stuck(pod: Pod, findings: Findings) -> str:
+def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
     controller = controller_of(pod)
     if pod.metadata.uid in findings.waits:
         return f"its eviction is refused: {findings.waits[pod.metadata.uid]}"
@@ -240,7 +240,7 @@ def _why_stuck(pod: Pod, findings: Findings) -> str:
     return "it tolerates a lost node for more than five minutes"
 
 
-def _loss(pod: Pod, findings: Findings) -> str:
+def _loss(pod: Pod, findings: TrialFindings) -> str:
     """Say what is remarkable about the end of a pod, if anything is."""
     condition, is_evicted = find_condition(pod, "DisruptionTarget"), pod.metadata.uid in findings.evicted
     remarks = [condition.message] if condition is not None and condition.reason == "PreemptionByScheduler" else []

@@ -24,7 +24,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.disruption import budgets_for, current_status
 from orchestr8.master.controllers.node_lifecycle import is_mass_failure
 from orchestr8.master.controllers.object_state import is_active
-from orchestr8.master.whatif.outcome import BudgetOutcome, Findings, ObjectOutcome
+from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.pki.certificates import ADMINS
 
@@ -72,7 +72,7 @@ class Apply(_Question, frozen=True, tag="apply"):
 Question = Drain | Lose | Add | Apply
 
 
-async def drain(trial: Trial, question: Drain, caller: Identity, findings: Findings) -> None:
+async def drain(trial: Trial, question: Drain, caller: Identity, findings: TrialFindings) -> None:
     """Cordon all nodes, then empty one after the other."""
     client = _as_administrator(trial, caller)
     for name in question.nodes:
@@ -108,7 +108,7 @@ def _is_drained(pod: Pod, question: Drain) -> bool:
     return is_active(pod) and not mirrored_uid(pod) and (owner is None or owner.kind != "DaemonSet")
 
 
-async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: Findings) -> list[Pod]:
+async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: TrialFindings) -> list[Pod]:
     """Ask once for the eviction of each pod, and return those that have to stay for now."""
     refused: list[Pod] = []
     answers: dict[tuple[tuple[str, str], ...], str] = {}  # budgets that have refused one ready pod refuse the next
@@ -132,7 +132,7 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
     return refused
 
 
-async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], findings: Findings) -> None:
+async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], findings: TrialFindings) -> None:
     """Let the nodes fall silent. Without a quorum of ``masters`` nobody reacts to that."""
     nodes = [node for node in trial.view().list(Node) if node.metadata.name in question.nodes]
     names = [node.metadata.name for node in nodes]
@@ -164,7 +164,7 @@ def _host(master: dict[str, Any]) -> str:
     return str(master["address"]).rpartition(":")[0].strip("[]")
 
 
-async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Identity, findings: Findings) -> None:
+async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Identity, findings: TrialFindings) -> None:
     """Scale the workload up."""
     client, scale = _as_administrator(trial, caller), msgspec.structs.replace(target, subresource="scale")
     replicas = (await client.request("GET", scale))["spec"].get("replicas", 0) + question.replicas
@@ -188,7 +188,9 @@ async def manifests_of(question: Apply) -> list[Manifest]:
     return manifests
 
 
-async def apply(trial: Trial, manifests: list[Manifest], namespace: str, caller: Identity, findings: Findings) -> None:
+async def apply(
+    trial: Trial, manifests: list[Manifest], namespace: str, caller: Identity, findings: TrialFindings
+) -> None:
     """Write the objects with the caller's own rights."""
     client = ObjectClient.acting_as(trial.deps, caller)
     for manifest in manifests:

@@ -1,4 +1,4 @@
-"""Serve ``POST /orchestr8/v1/whatif``: a question of questions.py, answered with an ``Outcome``. It changes nothing.
+"""Serve ``POST /orchestr8/v1/whatif``: a question of questions.py, answered with a ``TrialOutcome``.
 
 Asking about nodes or a workload needs the right to get them. Objects are applied with the caller's own rights, as in a
 dry run. Any master answers.
@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.messages import Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import questions
-from orchestr8.master.whatif.outcome import Findings, describe
+from orchestr8.master.whatif.outcome import TrialFindings, describe
 from orchestr8.master.whatif.questions import Add, Apply, Drain, Lose, Question
 from orchestr8.master.whatif.trial import TooMuchWork, Trial
 
@@ -51,7 +51,7 @@ class WhatIf:
             await deps.store.read_barrier()
             suppose = await _checked(deps, call, question)
             async with self._copies:
-                trial, findings = Trial(deps, self._cluster_cidr), Findings()
+                trial, findings = Trial(deps, self._cluster_cidr), TrialFindings()
                 with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TooMuchWork):
                     await trial.begin()
                     await suppose(trial, findings=findings)
