@@ -52,7 +52,7 @@ class Peers(msgspec.Struct, frozen=True, rename="camel"):
     closed_by: str
 
 
-class Addresses(msgspec.Struct, frozen=True):
+class OutsideAddresses(msgspec.Struct, frozen=True):
     """Describes what is allowed for addresses outside the cluster. Without ``networks`` it is every address."""
 
     networks: tuple[str, ...]
@@ -64,7 +64,7 @@ class Direction(msgspec.Struct, frozen=True):
 
     isolated: bool
     peers: tuple[Peers, ...]
-    outside: tuple[Addresses, ...]
+    outside: tuple[OutsideAddresses, ...]
 
 
 class Reach(msgspec.Struct, frozen=True):
@@ -202,7 +202,7 @@ def _direction(clauses: Clauses, counted: Counter[tuple[str, Verdict]]) -> Direc
     peers = [Peers(owner, pods, _texts(ports), closed_by) for (owner, (ports, closed_by)), pods in counted.items()]
     peers.sort(key=lambda each: (not each.ports, each.workload, each.ports))
     outside = (
-        Addresses((clause.networks or ())[:_NETWORKS_SHOWN], _texts(_joined(_ports_of(clause))))
+        OutsideAddresses((clause.networks or ())[:_NETWORKS_SHOWN], _texts(_joined(_ports_of(clause))))
         for clause in ((AllowedTraffic(),) if clauses is None else clauses)
         if not clause.peer_set and clause.networks != ()
     )

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from orchestr8.api.meta import LabelSelector, with_metadata
 from orchestr8.api.network.policy import IPBlock, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort
 from orchestr8.errors import BadRequest
-from orchestr8.master.reach import Addresses, Peers, neighbourhood_of, reach_of
+from orchestr8.master.reach import OutsideAddresses, Peers, neighbourhood_of, reach_of
 from tests.cluster.policy.test_truth_table import CASES
 from tests.unit.worker.network.policy.test_policies import anything
 from tests.unit.worker.network.policy.two_nodes import NAMES, SPACES, TwoNodes, namespace, pod, policy
@@ -69,9 +69,12 @@ def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
     reach = _reach(view, "x", "a", lambda space: space != "z")
     assert reach.policies == ("guard",)
     assert reach.ingress.peers == (Peers("pod x/b", 1, (), "ingress"), Peers("pod y/a", 1, (), "egress and ingress"))
-    assert reach.ingress.outside == (Addresses(("192.0.2.0/24",), ("TCP 80-90",)),)
-    assert not reach.egress.isolated and reach.egress.outside == (Addresses((), ("all",)),)
-    assert _reach(view, "x", "b", lambda space: space == "y").ingress.peers == (Peers("pod y/a", 1, (), "egress"),)
+    assert reach.ingress.outside == (OutsideAddresses(("192.0.2.0/24",), ("TCP 80-90",)),)
+    assert not reach.egress.isolated and reach.egress.outside == (OutsideAddresses((), ("all",)),)
+    assert _reach(view, "x", "b", lambda space: space == "y").ingress.peers == (
+        Peers("pod x/a", 1, ("all",), ""),
+        Peers("pod y/a", 1, (), "egress"),
+    )
 
 
 @pytest.mark.parametrize(
