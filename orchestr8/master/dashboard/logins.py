@@ -36,7 +36,7 @@ LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # by the login's
 class Login(msgspec.Struct, frozen=True, omit_defaults=True):
     """Holds what a credential says, but nothing by which it could be used. ``ends``: when it expires.
 
-    ``signer``: the id of the key that signed ``token``.
+    ``signer``: the serial number of the CA that signed ``token``.
     """
 
     id: str
@@ -74,7 +74,7 @@ def identity_of(login: Login, trust: Trust, view: View, now: dt.datetime) -> Ide
     if login.certificate is not None:
         trust.check(login.certificate)
         return Identity(login.certificate.common_name, login.certificate.organizations)
-    signers = (bearer_tokens.key_id(each.public_key()) for each in trust.authorities.certificates)
+    signers = (str(each.serial_number) for each in trust.authorities.certificates)
     if login.token is None or login.signer not in signers:
         raise Unauthenticated("the token of this login is from a CA that the cluster has replaced")
     return service_accounts.identity_of(login.token, view, now)

@@ -123,7 +123,7 @@ class Sessions:
         if token := request.headers.get("authorization", "").partition(" ")[2].strip():
             expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)
             claims = bearer_tokens.verify(authorities.certificates, token, self._now())
-            return Login(self._secret(), expiry.exp, token=claims, signer=bearer_tokens.key_id(ca.public_key()))
+            return Login(self._secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
         assert request.certificate is not None
         return Login(self._secret(), request.certificate.not_after, certificate=request.certificate)
 
