@@ -104,10 +104,11 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
 
 
 def _by_hand(folder: Path, address: str, port: int, backend: int) -> str:
-    """Return what one would write for the same hosts: a map of them, and the usual headers for the backends."""
+    """Return what one would write for the same hosts: a map of them, and the same headers for the backends."""
     frontend = f"""frontend all
   bind {address}:{port}
   option forwardfor
+  http-request set-header x-real-ip %[src]
   http-request set-header x-forwarded-proto http
   http-request set-header x-forwarded-host %[req.hdr(host)]
   use_backend %[req.hdr(host),field(1,:),lower,map_str({folder}/hosts.map)]

@@ -109,7 +109,8 @@ def _misdirected(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
 
 def _by_server_name(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
     inner = {protocol: f'"unix@${{RUN}}/{protocol}-{port}"' for protocol in ("HTTPS", "TLS")}
-    outer, ended = [], []
+    outer: list[str] = []
+    ended: list[str] = []
     for number, site in enumerate(sites):
         listener = site.listener
         if listener.certificates:

@@ -39,7 +39,8 @@ start() {
         return 0
     fi
     while read -r line; do
-        [[ $refusal || $line == '[NOTICE]'* || $line == '[WARNING]'* ]] || refusal=${line#*) : }
+        refusal=${line#*) : }
+        [[ $line == '[ALERT]'* ]] && break
     done <"$RUN/errors"
     refusal=${refusal:-haproxy has ended without a word}
     return 1
