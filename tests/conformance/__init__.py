@@ -1,6 +1,6 @@
-"""The public conformance list of Kubernetes, and what our tests say of each of its behaviours.
+"""The public conformance lists of Kubernetes and of Gateway API, and what our tests say of each behaviour on them.
 
-`behaviours.txt` is the list. A test proves a behaviour by naming it:
+`behaviours.txt` and `gateway_cases.txt` are the lists. A test proves a behaviour by naming it:
 ``@pytest.mark.conformance("Deployment Recreate")``;
-``python -m tests.conformance`` runs those tests and writes docs/reference/conformance.md.
+``python -m tests.conformance`` runs those tests and writes a page for each list in docs/reference/.
 """

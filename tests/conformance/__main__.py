@@ -1,6 +1,6 @@
-"""``python -m tests.conformance [PATH...]``: runs the tests that name a behaviour of the list, and writes the page.
+"""``python -m tests.conformance [PATH...]``: runs the tests that name a behaviour of a list, and writes the pages.
 
-With paths only the tests there are run; what the page says of the others stays.
+With paths only the tests there are run; what a page says of the others stays.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from tests.conformance.listing import ROOT, proofs
-from tests.conformance.page import NOT_RUN, PAGE, PASS, outcomes_on, text, worst
+from tests.conformance.page import NOT_RUN, PASS, SUITES, outcomes_on, text, worst
 
 
 class Ends:
@@ -43,10 +43,11 @@ def main(paths: list[str]) -> int:
     chosen = sorted(file for file in files if not paths or file.startswith(tuple(paths)))
     ends = Ends()
     code = pytest.main(["-q", "-p", "no:cacheprovider", "-m", "conformance", *chosen], plugins=[ends]) if chosen else 0
-    before = outcomes_on(PAGE.read_text()) if PAGE.exists() else {}
-    PAGE.parent.mkdir(exist_ok=True)
-    PAGE.write_text(text(before | {key: worst(outcomes) for key, outcomes in ends.found.items()}))
-    print(f"wrote {PAGE.relative_to(ROOT)}")
+    outcomes = {key: worst(each) for key, each in ends.found.items()}
+    for suite in SUITES:
+        before = outcomes_on(suite.page.read_text()) if suite.page.exists() else {}
+        suite.page.write_text(text(suite, before | outcomes))
+        print(f"wrote {suite.page.relative_to(ROOT)}")
     return int(code)
 
 

@@ -1,20 +1,23 @@
-"""The behaviours of the list, and the tests that name them."""
+"""The behaviours of the lists, and the tests that name them."""
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LIST = Path(__file__).with_name("behaviours.txt")
 MARKS = ("pytest.mark.conformance", "conformance")
 
 
 @dataclass(frozen=True)
 class Behaviour:
-    """``unproved``: why no test proves it, beginning with "not served: " or "fail: "; else empty."""
+    """``unproved``: why no test proves it, beginning with "not served: ", "does not apply: " or "fail: "; else empty.
+
+    ``release``: which demanded it first; for Gateway API, whether it is core or extended.
+    """
 
     area: str
     release: str
@@ -22,11 +25,11 @@ class Behaviour:
     unproved: str
 
 
-def behaviours() -> list[Behaviour]:
-    """All of them, in the order of the list."""
+def behaviours(listed_in: str) -> list[Behaviour]:
+    """Return those of one list, in its order."""
     parsed = []
     area = ""
-    for line in LIST.read_text().splitlines():
+    for line in Path(__file__).with_name(listed_in).read_text().splitlines():
         if line.startswith("## "):
             area = line.removeprefix("## ")
         elif line and not line.startswith("#"):
@@ -35,6 +38,7 @@ def behaviours() -> list[Behaviour]:
     return parsed
 
 
+@cache
 def proofs() -> dict[str, list[str]]:
     """Return the tests that name each behaviour, as "PATH::NAME".
 

@@ -1,4 +1,4 @@
-"""Write docs/reference/conformance.md from the list, the tests that name its behaviours, and how these ended.
+"""Write the page of a list in docs/reference/ from it, the tests that name its behaviours, and how these ended.
 
 The page itself records how a test ended. So a run of some tests leaves the results of the others, also of those that
 were moved to another file.
@@ -9,11 +9,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass
 from itertools import groupby
+from pathlib import Path
 
 from tests.conformance.listing import ROOT, behaviours, proofs
 
-PAGE = ROOT / "docs" / "reference" / "conformance.md"
 PASS = "pass"
 NOT_RUN = "not run"
 # (behaviour, test) -> "pass", "not run", or "fail: " and why.
@@ -25,18 +26,50 @@ Each behaviour on Kubernetes' public conformance list (`tests/conformance/behavi
 it. `make conformance` runs them and writes this page; [testing](../testing.md#conformance) says how a test names one.
 The tests are our own; Kubernetes' suite has not been run.
 """
-_ROW = re.compile(r"^\| (?P<name>.+) \| v[\d.]+ \| (?P<outcome>.+?) \| (?P<tests>.*) \|$", re.MULTILINE)
+_GATEWAY_HEAD = """# Conformance of Gateway API
+
+Each case of Gateway API's public conformance suite at v1.6.1 (`tests/conformance/gateway_cases.txt`; those for meshes
+are left out), with the tests that prove it. `make conformance` runs them and writes this page. Core cases are those of
+the profiles GATEWAY-HTTP, GATEWAY-GRPC and GATEWAY-TLS.
+
+- The tests are our own, with objects and requests of their own. The suite itself has not been run, so this is no
+  conformance report.
+- Their objects pass the API server with the official definitions, then the controllers, and real HAProxy answers over
+  real connections. Except in `tests/cluster/`, the test plays the nodes: it starts HAProxy on loopback and follows a
+  Gateway's Service to its port.
+- They run with a pool of addresses. Without one only the oldest Gateway is served, which the suite does not allow for.
+- The cases for timeouts ask a backend that is silent. An answer that keeps coming is [not cut off](../gateway.md#limits).
+"""
+
+
+@dataclass(frozen=True)
+class Suite:
+    """Describes a list and its page. ``column``: the heading for the first part of the list's lines."""
+
+    listed_in: str
+    page: Path
+    head: str
+    column: str
+
+
+SUITES = (
+    Suite("behaviours.txt", ROOT / "docs/reference/conformance.md", _HEAD, "since"),
+    Suite("gateway_cases.txt", ROOT / "docs/reference/gateway-conformance.md", _GATEWAY_HEAD, "level"),
+)
+_ROW = re.compile(
+    r"^\| (?P<name>.+) \| (?:v[\d.]+|core|extended) \| (?P<outcome>.+?) \| (?P<tests>.*) \|$", re.MULTILINE
+)
 _TEST = re.compile(r"\[(?P<name>\w+)\]\(\.\./\.\./(?P<path>[^)]+)\)(?: \((?P<own>pass|not run)\))?")
 
 
-def text(outcomes: Outcomes) -> str:
+def text(suite: Suite, outcomes: Outcomes) -> str:
     """Return the whole page. A test without an outcome was not run."""
     known = proofs()
     moved = {(behaviour, _function(test)): outcome for (behaviour, test), outcome in outcomes.items()}
     counts: Counter[str] = Counter()
     areas = []
-    for area, members in groupby(behaviours(), key=lambda behaviour: behaviour.area):
-        lines = [f"\n## {area}\n", "| behaviour | since | | shown by |", "|---|---|---|---|"]
+    for area, members in groupby(behaviours(suite.listed_in), key=lambda behaviour: behaviour.area):
+        lines = [f"\n## {area}\n", f"| behaviour | {suite.column} | | shown by |", "|---|---|---|---|"]
         for each in members:
             tests = {
                 test: outcomes.get((each.name, test)) or moved.get((each.name, _function(test)), NOT_RUN)
@@ -48,7 +81,7 @@ def text(outcomes: Outcomes) -> str:
             lines.append(f"| {each.name} | {each.release} | {outcome} | {shown} |")
         areas.append("\n".join(lines) + "\n")
     total = ", ".join(f"{count} {outcome}" for outcome, count in sorted(counts.items(), key=lambda item: -item[1]))
-    return f"{_HEAD}\n{counts.total()} behaviours: {total}.\n{''.join(areas)}"
+    return f"{suite.head}\n{counts.total()} behaviours: {total}.\n{''.join(areas)}"
 
 
 def outcomes_on(page: str) -> dict[tuple[str, str], str]:

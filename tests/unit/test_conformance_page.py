@@ -1,13 +1,17 @@
-"""The conformance list, the tests that name its behaviours and the page about them tell the same."""
+"""The conformance lists, the tests that name their behaviours and the pages about them tell the same."""
 
 from __future__ import annotations
 
 from collections import Counter
 
-from tests.conformance.listing import behaviours, proofs
-from tests.conformance.page import NOT_RUN, PAGE, outcomes_on, text, worst
+import pytest
 
-NAMES = Counter(behaviour.name for behaviour in behaviours())
+from tests.conformance.listing import behaviours, proofs
+from tests.conformance.page import NOT_RUN, SUITES, outcomes_on, text, worst
+
+KUBERNETES = SUITES[0]
+LISTED = [each for suite in SUITES for each in behaviours(suite.listed_in)]
+NAMES = Counter(behaviour.name for behaviour in LISTED)
 PROOFS = proofs()  # read from all tests once
 
 
@@ -17,27 +21,28 @@ def test_tests_name_behaviours_that_are_on_the_list() -> None:
 
 
 def test_each_behaviour_has_a_test_or_a_reason_why_not() -> None:
-    unproved = {behaviour.name: behaviour.unproved for behaviour in behaviours()}
-    assert {why.partition(": ")[0] for why in unproved.values()} <= {"", "not served", "fail"}
+    unproved = {behaviour.name: behaviour.unproved for behaviour in LISTED}
+    assert {why.partition(": ")[0] for why in unproved.values()} <= {"", "not served", "does not apply", "fail"}
     assert [name for name, why in unproved.items() if bool(why) == (name in PROOFS)] == []
 
 
-def test_the_page_is_what_would_be_written_today() -> None:
+@pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.page.name)
+def test_the_page_is_what_would_be_written_today(suite) -> None:
     """Expect "not run" beside a test that was added or renamed since it was last run for the page."""
-    page = PAGE.read_text()
-    assert page == text(outcomes_on(page)), "run `make conformance`, with ONLY=PATH for the tests that changed"
+    page = suite.page.read_text()
+    assert page == text(suite, outcomes_on(page)), "run `make conformance`, with ONLY=PATH for the tests that changed"
 
 
 def test_a_test_that_was_moved_keeps_its_outcome() -> None:
-    page = PAGE.read_text()
+    page = KUBERNETES.page.read_text()
     elsewhere = {(name, f"tests/old/{test}"): outcome for (name, test), outcome in outcomes_on(page).items()}
-    assert text(elsewhere) == text(outcomes_on(page))
+    assert text(KUBERNETES, elsewhere) == text(KUBERNETES, outcomes_on(page))
 
 
 def test_a_run_of_some_tests_keeps_what_is_known_of_the_others() -> None:
-    several = next((name, tests) for name, tests in PROOFS.items() if len(tests) > 1)
+    several = next((name, tests) for name, tests in PROOFS.items() if len(tests) > 1 and " " in name)
     known = {(several[0], test): end for test, end in zip(several[1], ("pass", NOT_RUN), strict=False)}
-    assert known.items() <= outcomes_on(text(known)).items()
+    assert known.items() <= outcomes_on(text(KUBERNETES, known)).items()
 
 
 def test_a_behaviour_passes_when_all_its_tests_do() -> None:

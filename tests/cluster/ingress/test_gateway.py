@@ -1,0 +1,134 @@
+"""Gateway API on a real cluster: beside Ingress on the nodes, and at the addresses of a pool."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import json
+
+import pytest
+
+from orchestr8.master.controllers.gateway import installation
+from tests.cluster.api import Refused, until
+from tests.cluster.ingress.asking import Asking, ask
+from tests.cluster.ingress.authority import pebble
+from tests.cluster.ingress.conftest import SETTINGS, apply
+from tests.cluster.ingress.test_ingress import AUTHORITY, asked_until, ingress, web
+from tests.cluster.manifests import service
+from tests.cluster.services.conftest import POOL, use_pools
+from tests.unit.master.controllers.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
+
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
+PODS = "/api/v1/namespaces/kube-system/pods?labelSelector=orchestr8.io%2Fingress%3Dgateway"
+WHO = "/cgi-bin/who"
+
+
+def configure(cluster, **spec):
+    cluster.api.request("PATCH", f"{SETTINGS}/cluster", {"spec": spec}, media_type="application/merge-patch+json")
+
+
+@pytest.fixture(scope="module")
+def gateways_on(ingress_on):
+    api = ingress_on.api
+
+    def installed():
+        return [name for each in api.items(DEFINITIONS) if (name := each["metadata"]["name"]) in installation.NAMES]
+
+    def classes():
+        with contextlib.suppress(Refused):  # not served yet
+            return api.items(f"/apis/{GROUP}/v1/gatewayclasses")
+
+    configure(ingress_on, gateway={"enabled": True})
+    until("the class is there", classes, holds=bool)
+    yield ingress_on
+    configure(ingress_on, gateway=None, loadBalancer=None, ingress={"acme": None})
+    until("the proxies of Gateways are gone", lambda: api.items(PODS), holds=lambda pods: not pods, seconds=40)
+    for name in installed():
+        api.request("DELETE", f"{DEFINITIONS}/{name}")
+    for name in ("view", "edit", "admin"):
+        api.request("DELETE", f"{ROLES}/orchestr8:gateway-api-{name}")
+    until("the definitions are gone", installed, holds=lambda names: not names)
+
+
+@pytest.fixture
+def here(gateways_on, kubectl):
+    """Return a function that applies objects to the test's namespace."""
+
+    def applied(*objects):
+        apply(kubectl, *({**each, "metadata": {**each["metadata"], "namespace": None}} for each in objects))
+
+    return applied
+
+
+def addresses_of(kubectl, name):
+    kubectl("wait", "--for=condition=Programmed", f"gateway/{name}", "--timeout=50s")
+    return [
+        each["value"] for each in json.loads(kubectl.out("get", "gateway", name, "-o", "json"))["status"]["addresses"]
+    ]
+
+
+def to(name, *matches):
+    return rule([backend(name, 80)], *matches)
+
+
+def use_authority(cluster, authority):
+    configure(cluster, ingress={"acme": {"directory": authority.directory, "caBundle": authority.trust}})
+
+
+def test_without_a_pool_a_host_moves_from_its_ingress_to_the_gateway_and_gets_a_certificate(gateways_on, here, kubectl):
+    nodes = [worker.ip for worker in gateways_on.workers]
+    here(*web("a"), *web("b"), ingress("old", ("moving.lab", "/", "a")))
+    here(
+        gateway(listener(), https(hostname="moving.lab", secret="moving")),
+        route(to("b"), parents=["main"], hostnames=["moving.lab", "new.lab"]),
+    )
+    assert addresses_of(kubectl, "main") == sorted(nodes)
+    for node in nodes:
+        assert asked_until(node, "new.lab", WHO).startswith("b-")
+        assert asked_until(node, "moving.lab", WHO).startswith("a-")
+    with Asking(nodes[0], "moving.lab") as asking:
+        kubectl("delete", "ingress", "old")
+        until(
+            "the Gateway has the host", lambda: ask(nodes[0], "moving.lab", WHO)[1], holds=lambda who: who[:2] == "b-"
+        )
+    assert asking.count and not asking.failures
+    with pebble(
+        gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=nodes[1]
+    ) as authority:
+        use_authority(gateways_on, authority)
+        for node in nodes:
+            assert asked_until(node, "moving.lab", WHO, trust=authority.issuer).startswith("b-")
+        configure(gateways_on, ingress={"acme": None})
+    kubectl("delete", "gateway", "main")
+
+
+@pytest.mark.conformance("HTTPRouteServiceTypes")
+def test_with_a_pool_each_gateway_has_an_address_and_reaches_every_type_of_service(gateways_on, here, kubectl):
+    use_pools(gateways_on, POOL)
+    port = {"name": "http", "port": 80, "targetPort": 8080}
+    by_hand = {"manual": {}, "bare": {"clusterIP": "None"}}
+    headless = service("a", port, clusterIP="None") | {"metadata": {"name": "headless"}}
+    here(*web("a"), headless, *(service(name, port, selector=None, **spec) for name, spec in by_hand.items()))
+    here(gateway(), gateway(https(hostname="own.lab", secret="own"), name="second"))
+    names = ("a", "headless", *by_hand)
+    here(*(route(to(name), name=name, parents=["main"], hostnames=[f"{name}.lab"]) for name in names))
+    here(route(to("a"), name="own", parents=["second"]))
+    kubectl("rollout", "status", "deployment/a", "--timeout=40s")
+    pod_address = kubectl.out("get", "pods", "-l", "app=a", "-o", "jsonpath={.items[0].status.podIP}").strip()
+    for name in by_hand:
+        part = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4"}
+        part |= {"endpoints": [{"addresses": [pod_address]}], "ports": [{"name": "http", "port": 8080}]}
+        here(part | {"metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}}})
+    (address,) = addresses_of(kubectl, "main")
+    for name in names:
+        assert asked_until(address, f"{name}.lab", WHO).startswith("a-")
+    assert ask(address, "own.lab")[0] == 404
+    assert [ask(worker.ip, "a.lab")[0] for worker in gateways_on.workers] == [404, 404]
+    second = kubectl.out("get", "gateway", "second", "-o", "jsonpath={.status.addresses[0].value}").strip()
+    assert second not in ("", address)
+    with pebble(gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second) as authority:
+        use_authority(gateways_on, authority)
+        assert asked_until(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
+    assert "CertificateObtained" in kubectl.out("describe", "gateway", "second")
+    assert ask(second, "a.lab")[0] == 404

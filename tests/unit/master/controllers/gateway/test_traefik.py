@@ -1,0 +1,71 @@
+"""Another controller of Gateway API beside ours: the real Traefik, against our API over HTTPS."""
+
+from __future__ import annotations
+
+import http.client
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from orchestr8.master.controllers.gateway import CONTROLLER
+from tests.cluster.api import until
+from tests.unit.master.apiserver.kubectl import kubectl_for
+from tests.unit.master.controllers.gateway.conftest import own_address
+from tests.unit.master.controllers.gateway.manifests import custom, gateway, listener, route, rule
+
+TRAEFIK = Path(__file__).resolve().parents[5] / ".tmp" / "traefik" / "bin" / "traefik"
+THEIRS = "traefik.io/gateway-controller"
+
+
+def backend_at(address):
+    connection = http.client.HTTPConnection(address, 8000, timeout=10)
+    try:
+        connection.request("GET", "/")
+        return connection.getresponse().getheader("x-echo-backend")
+    except ConnectionError:
+        return None
+    finally:
+        connection.close()
+
+
+@pytest.mark.program("Traefik", "ran its main job", "served a Gateway of its own class, and a route shared with ours")
+def test_both_controllers_serve_one_route_and_leave_each_other_s_status_alone(lab, tmp_path):
+    lab.apply(custom("GatewayClass", "traefik", controllerName=THEIRS), gateway())
+    lab.apply(
+        gateway(listener(port=8000), name="theirs", gatewayClassName="traefik"), route(parents=["main", "theirs"])
+    )
+    address = own_address()
+    command = [TRAEFIK, f"--entrypoints.web.address={address}:8000", "--global.checknewversion=false"]
+    command += ["--providers.providersthrottleduration=50ms", "--providers.kubernetesgateway.nativelbbydefault=true"]
+
+    def accepted_by():
+        lab.settle()
+        found = lab.get("HTTPRoute", "web")
+        current = {"type": "Accepted", "status": "True", "observedGeneration": found["metadata"]["generation"]}.items()
+        parents = found["status"]["parents"]
+        accepted = sorted(
+            (each["controllerName"], each["parentRef"]["name"])
+            for each in parents
+            if any(current <= condition.items() for condition in each["conditions"])
+        )
+        return [each for each in accepted if each != (THEIRS, "main")]  # Traefik 3.7 answers for our Gateway too
+
+    with lab.portal.wrap_async_context_manager(kubectl_for(lab.api, tmp_path)) as kubectl:
+        with subprocess.Popen(command, env={"KUBECONFIG": str(kubectl.kubeconfig())}, cwd=tmp_path) as traefik:
+            try:
+                for name in ("v1", "v2"):
+                    lab.patch("HTTPRoute", "web", {"spec": {"rules": [rule(name)]}})
+                    until(
+                        f"Traefik leads to {name}",
+                        lambda: backend_at(address),
+                        holds=lambda it, name=name: it == name,
+                        seconds=60,
+                    )
+                    until("both have accepted it", accepted_by, holds=[(CONTROLLER, "main"), (THEIRS, "theirs")].__eq__)
+                    assert lab.reaches() == name
+            finally:
+                traefik.kill()
+    assert lab.says("GatewayClass", "traefik")["Accepted"] == "Handled"
+    assert lab.says("Gateway", "theirs")["Programmed"] == lab.says("Gateway", "main")["Programmed"] == "Programmed"
+    assert not lab.exists("Service", "theirs-traefik")
