@@ -104,7 +104,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/axe.min.js .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
 # Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
@@ -126,9 +126,9 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/kubernetes-client .tmp/kubernetes-s
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
 
-# The newest that conda-forge has: Kubernetes' own servers, Docker Compose, k9s, and Prometheus (Debian's is too old).
+# The newest that conda-forge has: Kubernetes' servers, Docker Compose, k9s, Traefik, Prometheus (Debian's is too old).
 kubernetes-server: .tmp/kubernetes-server
-.tmp/k9s .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
+.tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
 	@rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@

@@ -18,11 +18,13 @@ from urllib.parse import quote
 
 from distribution.downloads import KUBECTL_VERSION
 from distribution.workshop import BuildError, run, sha256
+from orchestr8.master.controllers.gateway import installation
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
+GATEWAY_DEFINITIONS = "orchestr8/master/controllers/gateway/standard_channel/"
 BROWSER_LIBRARIES = "orchestr8/master/dashboard/static/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"
@@ -135,6 +137,16 @@ def browser_libraries(own_files: Mapping[str, bytes]) -> Bundle:
         bundle.components.append(Component(name, package["version"], purl, package["license"], package["sha256"]))
         bundle.files[f"{LICENSES}/{name}/LICENSE"] = Entry(text)
     return bundle
+
+
+def gateway_definitions(own_files: Mapping[str, bytes]) -> Bundle:
+    """Return the licence of Gateway API's definitions, which are among orchestr8's own files."""
+    purl = f"pkg:github/kubernetes-sigs/gateway-api@{installation.VERSION}"
+    digest = sha256(own_files[f"{GATEWAY_DEFINITIONS}{installation.PACKED.name}"])
+    files = {
+        f"{LICENSES}/gateway-api/{each}": Entry(own_files[GATEWAY_DEFINITIONS + each]) for each in ("LICENSE", "NOTICE")
+    }
+    return Bundle(files, [Component("gateway-api", installation.VERSION, purl, "Apache-2.0", digest)])
 
 
 def wheel_files(wheel: Path) -> dict[str, bytes]:

@@ -62,8 +62,8 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
         if name.startswith("orchestr8/") and name != _VERSION_FILE
     }
     code[f"{bundled.LICENSES}/orchestr8/LICENSE"] = Entry((SOURCE / "LICENSE").read_bytes())
-    for_browsers = bundled.browser_libraries(own_files)
-    code |= for_browsers.files
+    for_browsers, definitions = bundled.browser_libraries(own_files), bundled.gateway_definitions(own_files)
+    code |= for_browsers.files | definitions.files
 
     def pack_bundled(folder: Path) -> None:
         bundles = [bundled.interpreter(debian), *map(bundled.python_package, python), bundled.kubectl(kubectl)]
@@ -78,7 +78,7 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     others, components = _kept(cache.result(f"bundled-{architecture}", fetched, pack_bundled))
     own_inputs = [*debian_contents, *(name.encode() + b"\0" + entry.content for name, entry in code.items())]
     own, _ = _kept(cache.result("code", own_inputs, pack_code))
-    return Parts(architecture, [others, own], [*components, *for_browsers.components])
+    return Parts(architecture, [others, own], [*components, *for_browsers.components, *definitions.components])
 
 
 def naming_files(version: str, commit: str, key: SigningKey) -> dict[str, Entry]:

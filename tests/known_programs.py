@@ -12,7 +12,7 @@ PAGE = ROOT / "docs" / "reference" / "programs.md"
 EXTENTS = ("ran its main job", "only started", "only installed", "only a dry run")
 NOT_RUN = (
     *("metrics-server", "KEDA", "prometheus-adapter", "nfs-subdir-external-provisioner", "local-path-provisioner"),
-    *("Fluent Bit", "Promtail", "Vector", "Prometheus Operator", "Grafana"),
+    *("Fluent Bit", "Promtail", "Vector", "Prometheus Operator", "Grafana", "cert-manager", "Envoy Gateway"),
 )
 _TEXT = """\
 # Programs known to work

@@ -18,7 +18,7 @@ from orchestr8.api.custom.definition import CustomResourceDefinition, storage_ve
 from orchestr8.api.custom.definition_rules import default_definition
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.fields import change
-from orchestr8.api.meta import ObjectMeta, with_metadata
+from orchestr8.api.meta import ManagedFieldsEntry, ObjectMeta, with_metadata
 from orchestr8.api.status import has_condition
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
@@ -38,6 +38,14 @@ _ALL = Key("CustomResourceDefinition", "", "")
 _BUNDLE = f"{GROUP}/bundle-version"
 _CHANNEL = f"{GROUP}/channel"
 _INSTALLED = "orchestr8.io/installed-bundle"  # annotation: the version that we wrote
+# Only the annotation is ours. Without any entry, server-side apply would make others' install files conflict with all.
+_MANAGED = ManagedFieldsEntry(
+    manager="orchestr8",
+    operation="Update",
+    api_version="apiextensions.k8s.io/v1",
+    fields_type="FieldsV1",
+    fields_v1=msgspec.Raw(msgspec.json.encode({"f:metadata": {"f:annotations": {f"f:{_INSTALLED}": {}}}})),
+)
 _EDITED = (
     *("backendtlspolicies", "grpcroutes", "httproutes", "listenersets"),
     *("referencegrants", "tcproutes", "tlsroutes", "udproutes"),
@@ -98,7 +106,7 @@ def _definition_writes(view: View) -> Iterator[Write]:
         new = shipped if old is None else change(old, spec=shipped.spec)
         annotations = {**new.metadata.annotations, **shipped.metadata.annotations, _INSTALLED: VERSION}
         new = default_definition(with_metadata(new, annotations=annotations))
-        yield Create(new) if old is None else Update(new)
+        yield Create(with_metadata(new, managed_fields=(_MANAGED,))) if old is None else Update(new)
 
 
 def _is_ours_and_older(definition: CustomResourceDefinition) -> bool:

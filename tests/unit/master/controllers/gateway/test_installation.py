@@ -4,12 +4,25 @@ from __future__ import annotations
 
 import json
 import lzma
+import re
+from pathlib import Path
+
+import yaml
 
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers.gateway import installation
+from tests.unit.master.controllers.gateway.conftest import SITE, own_address, service
 from tests.unit.master.controllers.gateway.lab import path, running_lab
-from tests.unit.master.controllers.gateway.manifests import ALL, GROUP, gateway, listener, listener_set, route
+from tests.unit.master.controllers.gateway.manifests import (
+    ALL,
+    GROUP,
+    gateway,
+    listener,
+    listener_set,
+    route,
+    tls_secret,
+)
 
 KIND = "CustomResourceDefinition"
 ROUTES, GRANTS = f"httproutes.{GROUP}", f"referencegrants.{GROUP}"
@@ -64,9 +77,10 @@ def test_only_what_an_earlier_release_of_ours_installed_is_brought_up_to_date(la
     assert version_of(lab, GRANTS) == installation.VERSION
 
 
-def test_a_newer_release_can_be_applied_over_ours(lab):
+def test_a_newer_release_can_be_applied_over_ours_without_force(lab):
     newer = shipped(GRANTS, "v1.7.0")
-    applying = f"{path(KIND, GRANTS)}?fieldManager=kubectl&force=true"
+    newer["spec"]["versions"][0]["additionalPrinterColumns"] = []
+    applying = f"{path(KIND, GRANTS)}?fieldManager=kubectl"
     lab.run(lab.api.made, "PATCH", applying, newer, content_type="application/apply-patch+yaml")
     lab.apply(gateway(), route())
     assert (version_of(lab, GRANTS), lab.reaches()) == ("v1.7.0", "v1")
@@ -97,3 +111,13 @@ def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(l
 
     allowed = {role: (may(role, route()), may(role, gateway())) for role in ("view", "edit", "admin")}
     assert allowed == {"view": (False, False), "edit": (True, False), "admin": (True, True)}
+
+
+def test_the_example_of_the_manual_is_served(lab):
+    page = (Path(__file__).resolve().parents[5] / "docs" / "gateway.md").read_text()
+    address = own_address()
+    lab.apply(tls_secret("shop-tls", SITE), service("web", address, {"port": 80}))
+    lab.apply(*yaml.safe_load_all(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1]))
+    assert lab.ask("shop.example.com/cart").headers["location"] == "https://shop.example.com/cart"
+    assert lab.parents("shop") == [{"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}]
+    assert lab.listeners()["https"]["Programmed"] == "Programmed"
