@@ -27,6 +27,22 @@ SHOW_LONG_TABLE = """async () => {
   fill(document.querySelector("main"), h("h1", "Rows"), list);
   list.show(Array.from({ length: 5000 }, (_, n) => ({ n })));
 }"""
+PLANT_FAULTS = """async () => {
+  const { h } = await import("/ui/lib/ui.js");
+  const refused = new Promise((done) => addEventListener("securitypolicyviolation", () => setTimeout(done)));
+  const wide = h("p", { style: { color: "black", width: "400px" } }, "dark on dark");
+  document.querySelector("main").append(h("input"), wide, h("style", "p {}"));
+  await refused;
+}"""
+
+
+def test_the_checks_find_what_is_planted(cluster, visit):
+    tab = visit("viewer")
+    tab.page.evaluate(PLANT_FAULTS)
+    faults = " ".join(tab.accessibility_faults())
+    assert all(each in faults for each in ("light: label:", "dark: color-contrast:", "at 320 px"))
+    assert any("the content security policy refused: style-src" in each for each in tab.errors)
+    tab.errors.clear()
 
 
 def test_each_sees_the_problems_of_what_he_may_read_as_text_and_while_they_last(cluster, shop, visit):
