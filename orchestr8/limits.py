@@ -225,6 +225,9 @@ NOTES_KEPT = 50_000  # on timelines: placements, restarts, events
 NOTES_BYTES = 16 * MIB
 NOTES_PER_OBJECT = 500
 
+# Of all routes of one Gateway, counted for each listener and host: the leader writes them out at each change.
+GATEWAY_MATCHES = 20_000
+
 assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_BATCH_BYTES <= RPC_FRAME_BYTES
 # A frame holds messages up to half an entry and one more, whose entry holds as much and one transaction more.
 assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES

@@ -235,7 +235,7 @@ def _slice_writes(view: View, service: Service, ports: Mapping[int, int], proxie
 
 def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:
     is_ending = pod.metadata.deletion_timestamp is not None
-    for address in [each.ip for each in pod.status.pod_ips] or [pod.status.pod_ip]:
+    for address in [each.ip for each in pod.status.pod_ips] or [pod.status.pod_ip or ""]:
         if address and (":" in address) == (family == "IPv6"):
             yield Endpoint(
                 addresses=(address,),

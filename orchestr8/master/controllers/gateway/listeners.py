@@ -113,6 +113,8 @@ def _refusal(spec: ListenerSpec, ports: Mapping[str, int] | None) -> Fault | Non
         return Fault("UnsupportedProtocol", f"{spec.protocol} is not served: use HTTP, HTTPS or TLS")
     if spec.protocol == "HTTPS" and not spec.ends_tls:
         return Fault("UnsupportedValue", "HTTPS ends here: use the protocol TLS to pass connections through")
+    if spec.tls.frontend_validation is not None:
+        return Fault("UnsupportedValue", "tls.frontendValidation is not served: use spec.tls.frontend of the Gateway")
     if ports is not None and spec.port != ports[spec.protocol]:
         return Fault(
             "PortUnavailable",

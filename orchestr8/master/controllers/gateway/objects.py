@@ -60,7 +60,10 @@ class Allowed(_Part, frozen=True, kw_only=True):
 
 
 class ListenerTls(_Part, frozen=True, kw_only=True):
+    """Says how TLS ends. ``frontend_validation`` is of older experimental definitions, and only refused."""
+
     mode: str = "Terminate"
+    frontend_validation: Any = None
     certificate_refs: tuple[Reference, ...] = ()
 
 
@@ -317,7 +320,8 @@ listener_sets = Reader("ListenerSet", ListenerSetSpec)
 grants = Reader("ReferenceGrant", ReferenceGrantSpec)
 policies = Reader("BackendTLSPolicy", BackendTlsPolicySpec)
 _ROUTES = tuple(Reader(kind, RouteSpec) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute"))
-KINDS = frozenset(each.stored_as for each in (classes, gateways, listener_sets, grants, policies, *_ROUTES))
+_READERS: tuple[Reader[Any], ...] = (classes, gateways, listener_sets, grants, policies, *_ROUTES)
+KINDS = frozenset(each.stored_as for each in _READERS)
 
 
 def routes(view: View) -> list[Resource[RouteSpec]]:

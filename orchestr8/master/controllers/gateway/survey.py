@@ -17,6 +17,7 @@ from orchestr8.master import settings
 from orchestr8.master.controllers.gateway import CONTROLLER, GROUP, objects, references
 from orchestr8.master.controllers.gateway.attach import attach
 from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies, CheckedPolicy
+from orchestr8.master.controllers.gateway.budget import MatchBudget
 from orchestr8.master.controllers.gateway.conditions import Fault
 from orchestr8.master.controllers.gateway.listeners import CheckedListener, checked_listeners
 from orchestr8.master.controllers.gateway.objects import (
@@ -138,7 +139,7 @@ def our_gateways(view: View) -> list[Resource[GatewaySpec]]:
 
 
 def parameters_fault(reference: Reference | None) -> Fault | None:
-    return reference and Fault("InvalidParameters", f"no kind of parameters is known, nor is {reference.kind}")
+    return Fault("InvalidParameters", "no parameters are known: remove parametersRef") if reference else None
 
 
 def parent_key(child: Resource[Any], reference: ParentReference) -> tuple[str, str, str]:
@@ -184,12 +185,13 @@ def _gateway(
 ) -> SurveyedGateway:
     allowed, shown = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
     taken = {each: references.allows(view, allowed, "None", resource.namespace, each.namespace) for each in sets}
+    certificate = references.certificate(view, resource, shown, "InvalidClientCertificateRef") if shown else None
     return SurveyedGateway(
         resource=resource,
         refusal=refusal,
         listeners=checked_listeners(view, resource, [resource, *filter(taken.get, sets)], ports),
         outsiders=[each for each in sets if not taken[each]],
-        client_certificate=shown and references.certificate(view, resource, shown, "InvalidClientCertificateRef"),
+        client_certificate=certificate,
     )
 
 
@@ -200,6 +202,7 @@ def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolici
         for gateway in gateways
         for owner in (*gateway.listeners, *gateway.outsiders)
     }
+    budgets = {gateway: MatchBudget() for gateway in gateways}
     for resource in objects.routes(view):
         named = {
             index: ref for index, ref in enumerate(resource.spec.parent_refs) if parent_key(resource, ref) in parents
@@ -212,7 +215,9 @@ def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolici
             outsider = Fault("NoMatchingParent", f"{gateway.resource} does not allow this ListenerSet")
             found = outsider if listeners is None else attach(view, resource, reference, listeners)
             refusal = found if isinstance(found, Fault) else route.rules.refusal
-            hosts = {} if refusal or isinstance(found, Fault) else found
+            hosts = {} if isinstance(found, Fault) else found
+            refusal = refusal or budgets[gateway].take(route.rules.rules, hosts)
+            hosts = {} if refusal else hosts
             route.parents[index] = Attachment(reference=reference, gateway=gateway, hosts=hosts, refusal=refusal)
             for listener, names in hosts.items():
                 gateway.routes.setdefault(listener, {})[route] = names

@@ -114,7 +114,13 @@ class Lab:
 
     def patch(self, kind, name, body, part=""):
         self._clock.jump(1)
-        self.run(self.api.made, "PATCH", path(kind, name) + part, body, content_type="application/merge-patch+json")
+        self.run(
+            self.api.made,
+            "PATCH",
+            f"{path(kind, name)}{part}?fieldValidation=Strict",
+            body,
+            content_type="application/merge-patch+json",
+        )
         self.settle()
 
     def delete(self, kind, name):

@@ -95,7 +95,7 @@ def grant(called, source, target, source_namespace="default", source_group=GROUP
 
 
 def near_grants(source, target, name):
-    """Return grants that each differ in one field from one that lets ``source`` of default refer to other/``name``."""
+    """Return grants that each differ in one field from what lets ``source`` refer to ``name`` in other."""
     return [
         grant("default/elsewhere", source, target),
         grant("other/from-group", source, target, source_group="example.com"),

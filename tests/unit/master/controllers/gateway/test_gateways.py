@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import datetime as dt
+
 import msgspec
 import pytest
 
 from orchestr8.master.controllers.gateway.status import SUPPORTED_FEATURES
+from orchestr8.master.controllers.proxy import secret
+from orchestr8.master.problems.listing import state_problems
+from tests.unit.master.controllers.cluster import node
 from tests.unit.master.controllers.gateway.conftest import SITE
+from tests.unit.master.controllers.gateway.lab import POOL
 from tests.unit.master.controllers.gateway.manifests import (
     GROUP,
     core,
@@ -250,3 +256,45 @@ def test_a_certificate_may_come_later_as_cert_manager_brings_it(lab):
         lab.apply(tls_secret("later", certificate(name, "a.example.com")))
         assert shown(lab.proxy, "a.example.com", lab.port(443)) == name
     assert lab.says("Gateway", "main") == WELL
+
+
+def problems(lab):
+    return {(each.reason, each.hurts) for each in state_problems(lab.view, lab.now.wall)}
+
+
+def test_status_tells_of_a_node_without_haproxy_and_of_a_certificate_that_ends(lab):
+    lab.apply(gateway(https()))
+    ending = ("IngressCertificateEnds", "secret default/site")
+    later = dt.datetime.now(dt.UTC) + dt.timedelta(days=20 * 365)
+    assert ending in {(each.reason, each.hurts) for each in state_problems(lab.view, later)} - problems(lab)
+    lab.api.store.put(node("n1"))
+    lab.settle()
+    assert problems(lab) >= {("HAProxyMissing", "node n1"), ("NotServed", "gateway default/main")}
+
+
+@pytest.mark.parametrize("pools", [POOL, None])
+def test_a_configuration_that_is_too_large_leaves_the_last_one_and_says_so(lab, monkeypatch, pools):
+    lab.patch("ClusterSettings", "cluster", {"spec": {"loadBalancer": pools, "ingress": {"httpPort": 8080}}})
+    lab.apply(gateway(listener(port=8080)), route())
+    monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", 100)
+    lab.apply(route(rule("v2")))
+    assert (lab.says("Gateway", "main")["Programmed"], lab.reaches(port=8080)) == ("not NoResources", "v1")
+    monkeypatch.undo()
+    lab.apply(route(rule("v3")))
+    assert (lab.says("Gateway", "main")["Programmed"], lab.reaches(port=8080)) == ("Programmed", "v3")
+
+
+def test_a_cluster_of_both_families_gives_a_gateway_an_address_and_a_slice_of_each(lab):
+    network = {"podCIDRv6": "fd00:70::/48", "serviceCIDRv6": "fd00:96::/112"}
+    pools = [{"name": "lab", "addresses": ["192.0.2.10", "2001:db8::10"]}]
+    lab.patch("ClusterSettings", "cluster", {"spec": {"network": network, "loadBalancer": {"pools": pools}}})
+    lab.apply(gateway())
+    assert [each["value"] for each in lab.get("Gateway", "main")["status"]["addresses"]] == [
+        "192.0.2.10",
+        "2001:db8::10",
+    ]
+    lab.patch(
+        "Pod", "kube-system/gateway-n1", {"status": {"podIPs": [{"ip": "10.70.0.9"}, {"ip": "fd00:70::9"}]}}, "/status"
+    )
+    slices = [lab.get("EndpointSlice", f"main-orchestr8-{family}") for family in ("ipv4", "ipv6")]
+    assert [[each["addresses"] for each in part["endpoints"]] for part in slices] == [[["10.70.0.9"]], [["fd00:70::9"]]]

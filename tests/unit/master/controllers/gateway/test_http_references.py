@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from orchestr8 import limits
 from tests.unit.master.controllers.gateway.manifests import (
     ALL,
     GROUP,
@@ -167,3 +168,17 @@ def test_what_belongs_to_another_controller_is_left_alone(lab):
     assert lab.get("HTTPRoute", "web")["status"]["parents"] == [entry]
     assert [lab.get(*each) for each in foreign] == before
     assert not lab.exists("Service", "theirs-theirs")
+
+
+def test_the_route_that_would_give_a_gateway_too_many_matches_is_refused_alone(monkeypatch, lab):
+    monkeypatch.setattr(limits, "GATEWAY_MATCHES", 100)
+    many = [rule("v2", *(f"/{number}/{each}" for each in range(8))) for number in range(2)]
+    hosts = [f"h{number}.test" for number in range(4)]
+    lab.apply(gateway(*(listener(f"l{number}", port=80 + number) for number in range(2))))
+    lab.apply(route(*many, name="wide", hostnames=hosts), route(rule("v1", "/a"), hostnames=hosts))
+    lab.apply(route(*many, name="any"), route(rule("v3"), name="small"))
+    told = [lab.parents(name)[0]["Accepted"] for name in ("wide", "web", "any", "small")]
+    assert told == ["not UnsupportedValue", "Accepted", "not UnsupportedValue", "Accepted"]
+    assert lab.reaches("h1.test/a", "h1.test/0/0") == "v1 v3"
+    lab.apply(route(rule("v1"), hostnames=hosts))  # nothing is left over for wider routes now
+    assert (lab.parents("any")[0]["Accepted"], lab.reaches("h1.test/0/0", "/0/0")) == ("Accepted", "v1 v2")
