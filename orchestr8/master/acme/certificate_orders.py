@@ -24,7 +24,7 @@ from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.gateway.addresses import service_of
 from orchestr8.master.controllers.gateway.hosts import hosts
-from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.references import kind_text
 from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.master.controllers.ingress import certificates, routing
@@ -87,7 +87,7 @@ def _of_listeners(view: View) -> Iterator[CertificateOrder]:
     for gateway in found.placed:
         service = service_of(view, gateway.resource) if found.has_pools else None
         addresses = load_balancer.addresses(service) if service is not None else ()
-        wanted: dict[tuple[Resource[Any], str], dict[str, None]] = {}
+        wanted: dict[tuple[Parsed[Any], str], dict[str, None]] = {}
         for listener in gateway.accepted if addresses or not found.has_pools else ():
             owner, host = listener.owner, listener.spec.hostname
             for to in listener.spec.tls.certificate_refs[:1] if host and listener.spec.ends_tls else ():

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from orchestr8.master.controllers.gateway import CONTROLLER, objects
-from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.status import HOST_CONFLICT
 from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.problems import Problem
@@ -41,7 +41,7 @@ def _unserved(view: View) -> list[Problem]:
     ]
 
 
-def _complaints(resource: Resource[Any]) -> Iterator[str]:
+def _complaints(resource: Parsed[Any]) -> Iterator[str]:
     status = resource.obj.status or {}
     entries = [*status.get("parents", ()), *status.get("ancestors", ())]
     for part in (*status.get("listeners", ()), status, *(e for e in entries if e.get("controllerName") == CONTROLLER)):

@@ -36,7 +36,7 @@ from orchestr8.master import settings
 from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
 from orchestr8.master.controllers.gateway import GROUP
 from orchestr8.master.controllers.gateway.conditions import Fault
-from orchestr8.master.controllers.gateway.objects import GatewaySpec, Resource
+from orchestr8.master.controllers.gateway.objects import GatewaySpec, Parsed
 from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.controllers.object_state import is_controlled_by
 from orchestr8.master.controllers.proxy import pods, secret
@@ -58,7 +58,7 @@ _INNER_PORTS = range(10_000, 30_000)  # below those that the kernel gives to con
 _NAME_CHARACTERS_MAX = 63
 
 
-class Placement(msgspec.Struct, frozen=True):
+class GatewayPlacement(msgspec.Struct, frozen=True):
     """Says where a Gateway is reached, and why it does not serve there, or anywhere."""
 
     addresses: tuple[str, ...] = ()
@@ -72,7 +72,7 @@ def wished_addresses(spec: GatewaySpec) -> list[str] | Fault:
         return Fault("AddressNotUsable", f"spec.addresses: {error}")
 
 
-def service_name(gateway: Resource[GatewaySpec]) -> str:
+def service_name(gateway: Parsed[GatewaySpec]) -> str:
     """Return NAME-CLASS, or where a Service cannot be called so, something like it."""
     name = f"{gateway.name}-{gateway.spec.gateway_class_name}"
     if not syntax.label_1035(name):
@@ -80,7 +80,7 @@ def service_name(gateway: Resource[GatewaySpec]) -> str:
     return f"gateway-{name.replace('.', '-')[:45]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
-def service_of(view: View, gateway: Resource[GatewaySpec]) -> Service | None:
+def service_of(view: View, gateway: Parsed[GatewaySpec]) -> Service | None:
     service = view.get(Service, gateway.namespace, service_name(gateway))
     return service if service is not None and is_controlled_by(service, gateway.obj.metadata.uid) else None
 
@@ -90,7 +90,9 @@ def is_generated(obj: Object) -> bool:
     return _OURS.matches(obj.metadata.labels) and controller_of(obj) is not None
 
 
-def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[list[Write], dict[SurveyedGateway, Placement]]:
+def place(
+    view: View, gateways: Sequence[SurveyedGateway]
+) -> tuple[list[Write], dict[SurveyedGateway, GatewayPlacement]]:
     """Return the writes that serve these Gateways at addresses of the pools, and no others; and where each is."""
     gateways = [each for each in gateways if each.accepted]
     proxies, charges = pods.proxies(view, PROXIES), QuotaCharges(view)
@@ -108,9 +110,11 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[list[Write],
             writes += _slice_writes(view, service, own_ports, proxies)
             placements[gateway] = _placement(resource.spec, service, proxies)
         elif view.get(Service, resource.namespace, name) is not None or (resource.namespace, name) in planned:
-            placements[gateway] = Placement(fault=Fault("AddressNotAssigned", f"another Service is called {name}"))
+            placements[gateway] = GatewayPlacement(
+                fault=Fault("AddressNotAssigned", f"another Service is called {name}")
+            )
         elif refused := limit_violation(view, wanted, charges):  # in the plan it would hold up all behind it
-            placements[gateway] = Placement(fault=Fault("NoResources", f"service {name} is refused: {refused}"))
+            placements[gateway] = GatewayPlacement(fault=Fault("NoResources", f"service {name} is refused: {refused}"))
         else:
             writes.append(Create(wanted))
             planned.add((resource.namespace, name))
@@ -177,7 +181,7 @@ def _port_name(public: int) -> str:
     return f"port-{public}"
 
 
-def _service(gateway: Resource[GatewaySpec], old: Service | None, ports: Mapping[int, int]) -> Service:
+def _service(gateway: Parsed[GatewaySpec], old: Service | None, ports: Mapping[int, int]) -> Service:
     """Return the Service as it should be. What others add to its labels and annotations stays until the next change."""
     infrastructure, wished = gateway.spec.infrastructure, wished_addresses(gateway.spec)
     labels = {**infrastructure.labels, **_labels(gateway.name[:_NAME_CHARACTERS_MAX].rstrip("-."))}
@@ -249,15 +253,17 @@ def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:
             )
 
 
-def _placement(spec: GatewaySpec, service: Service, proxies: Sequence[Pod]) -> Placement:
+def _placement(spec: GatewaySpec, service: Service, proxies: Sequence[Pod]) -> GatewayPlacement:
     addresses, wished = load_balancer.addresses(service), wished_addresses(spec)
     condition = find_condition(service, load_balancer.CONDITION)
     why = condition.message if condition is not None and condition.status == "False" else ""
     if isinstance(wished, Fault):
-        return Placement(addresses, wished)
+        return GatewayPlacement(addresses, wished)
     if missing := [each for each in wished if each not in addresses]:
         text = why or f"service {service.metadata.name} does not have {missing[0]}; it can have one address a family"
-        return Placement(addresses, Fault("AddressNotUsable", text))
+        return GatewayPlacement(addresses, Fault("AddressNotUsable", text))
     if why or not addresses:
-        return Placement(addresses, Fault("AddressNotAssigned", why or f"service {service.metadata.name} has none yet"))
-    return Placement(addresses, None if any(pod.is_ready for pod in proxies) else NO_PROXY)
+        return GatewayPlacement(
+            addresses, Fault("AddressNotAssigned", why or f"service {service.metadata.name} has none yet")
+        )
+    return GatewayPlacement(addresses, None if any(pod.is_ready for pod in proxies) else NO_PROXY)

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from orchestr8.master.controllers.gateway import references
 from orchestr8.master.controllers.gateway.conditions import Fault
 from orchestr8.master.controllers.gateway.listeners import CheckedListener, covering
-from orchestr8.master.controllers.gateway.objects import ParentReference, Resource, RouteSpec
+from orchestr8.master.controllers.gateway.objects import ParentRef, Parsed, RouteSpec
 from orchestr8.store.view import View
 
 
 def attach(
-    view: View, route: Resource[RouteSpec], parent: ParentReference, listeners: Sequence[CheckedListener]
+    view: View, route: Parsed[RouteSpec], parent: ParentRef, listeners: Sequence[CheckedListener]
 ) -> dict[CheckedListener, tuple[str, ...]] | Fault:
     """Return the hosts that the route has on each listener, or why it has none."""
     named = [

@@ -10,7 +10,7 @@ import msgspec
 from orchestr8.api.network.service import Service
 from orchestr8.master.controllers.gateway import objects, references
 from orchestr8.master.controllers.gateway.conditions import Fault
-from orchestr8.master.controllers.gateway.objects import BackendTlsPolicySpec, Resource
+from orchestr8.master.controllers.gateway.objects import BackendTlsPolicySpec, Parsed
 from orchestr8.master.controllers.routes.model import BackendTls
 from orchestr8.store.view import View
 
@@ -18,7 +18,7 @@ from orchestr8.store.view import View
 class CheckedPolicy(msgspec.Struct, kw_only=True, eq=False):
     """Holds a policy. ``tls`` None: it cannot be followed. ``services``: namespace and name of its targets."""
 
-    resource: Resource[BackendTlsPolicySpec]
+    resource: Parsed[BackendTlsPolicySpec]
     tls: BackendTls | None
     services: frozenset[tuple[str, str]]
     refusal: Fault | None
@@ -48,7 +48,7 @@ class BackendPolicies:
         return self._by_target.get((namespace, service, port_name)) or self._by_target.get((namespace, service, ""))
 
 
-def _checked(view: View, policy: Resource[BackendTlsPolicySpec]) -> CheckedPolicy:
+def _checked(view: View, policy: Parsed[BackendTlsPolicySpec]) -> CheckedPolicy:
     validation = policy.spec.validation
     pem, unresolved = references.authorities(view, policy, validation.ca_certificate_refs, "InvalidKind")
     names = [each.hostname for each in validation.subject_alt_names]

@@ -35,7 +35,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return Plan((*writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)))
 
 
-def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.Placement]:
+def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.GatewayPlacement]:
     if found.shared is None:
         return {}
     which, fault = pods.node_proxies(settings.cluster_settings(view).spec.ingress), None

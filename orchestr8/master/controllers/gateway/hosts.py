@@ -14,7 +14,7 @@ import msgspec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.master import settings
 from orchestr8.master.controllers.gateway.listeners import covering
-from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.survey import READ_KINDS, SurveyedGateway, survey
 from orchestr8.master.controllers.ingress.certificates import named_hosts
 from orchestr8.master.controllers.ingress.routing import served_ingresses
@@ -34,7 +34,7 @@ class Claim(msgspec.Struct, frozen=True):
 Claims = dict[str, Claim]
 
 
-class Hosts:
+class HostClaims:
     """Holds the oldest claim to each host: of all Ingresses together, and of each Gateway that has an address.
 
     Of the hosts that both name on the nodes' ports, the Gateway has ``won`` some and ``lost`` the others.
@@ -68,8 +68,8 @@ class Hosts:
         return oldest if oldest is not None and oldest.namespace != namespace else None
 
 
-def hosts(view: View) -> Hosts:
-    return view.derived(KINDS, Hosts)
+def hosts(view: View) -> HostClaims:
+    return view.derived(KINDS, HostClaims)
 
 
 def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
@@ -87,7 +87,7 @@ def _of_ingresses(ingresses: Iterable[Ingress]) -> Iterator[tuple[str, Claim]]:
 
 
 def _of_gateway(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:
-    def claim(by: Resource[Any], namespace: str) -> Claim:
+    def claim(by: Parsed[Any], namespace: str) -> Claim:
         return Claim(by.obj.metadata.created_seconds, namespace, str(by))
 
     for listener in gateway.accepted:

@@ -9,7 +9,7 @@ from orchestr8.api.network.service import SERVICE_NAME, Service
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.gateway import objects
 from orchestr8.master.controllers.gateway.addresses import service_name
-from orchestr8.master.controllers.gateway.objects import Reference, Resource
+from orchestr8.master.controllers.gateway.objects import Parsed, TargetRef
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
@@ -35,13 +35,13 @@ def _named(view: View) -> frozenset[Key]:
     return frozenset(Key(to.kind, to.namespace or source.namespace, to.name) for source, to in _references(view))
 
 
-def _references(view: View) -> Iterator[tuple[Resource[Any], Reference]]:
-    owners: list[Resource[Any]] = [*objects.gateways(view), *objects.listener_sets(view)]
+def _references(view: View) -> Iterator[tuple[Parsed[Any], TargetRef]]:
+    owners: list[Parsed[Any]] = [*objects.gateways(view), *objects.listener_sets(view)]
     for owner in owners:
         yield from ((owner, each) for listener in owner.spec.listeners for each in listener.tls.certificate_refs)
     for gateway in objects.gateways(view):
         tls = gateway.spec.tls
-        yield gateway, Reference(kind="Service", name=service_name(gateway))
+        yield gateway, TargetRef(kind="Service", name=service_name(gateway))
         yield from ((gateway, each) for part in tls.frontend.validations for each in part.ca_certificate_refs)
         yield from ((gateway, each) for each in filter(None, [tls.backend.client_certificate_ref]))
     for route in objects.routes(view):

@@ -13,7 +13,7 @@ import msgspec
 
 from orchestr8.master.controllers.gateway import GROUP, references
 from orchestr8.master.controllers.gateway.conditions import Fault, together
-from orchestr8.master.controllers.gateway.objects import GatewaySpec, ListenerSpec, Resource
+from orchestr8.master.controllers.gateway.objects import GatewaySpec, ListenerSpec, Parsed
 from orchestr8.master.controllers.routes import order
 from orchestr8.master.controllers.routes.model import Certificate, ClientCertificates, Host
 from orchestr8.store.view import View
@@ -29,7 +29,7 @@ class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
     ``kinds``: of the routes that it takes. ``refusal``: why it is not accepted; a ``conflict`` is one.
     """
 
-    owner: Resource[Any]
+    owner: Parsed[Any]
     spec: ListenerSpec
     kinds: tuple[str, ...]
     certificates: tuple[Certificate, ...] = ()
@@ -53,8 +53,8 @@ def covering(host: str) -> list[str]:
 
 
 def checked_listeners(
-    view: View, gateway: Resource[GatewaySpec], owners: Sequence[Resource[Any]], ports: Mapping[str, int] | None
-) -> dict[Resource[Any], list[CheckedListener]]:
+    view: View, gateway: Parsed[GatewaySpec], owners: Sequence[Parsed[Any]], ports: Mapping[str, int] | None
+) -> dict[Parsed[Any], list[CheckedListener]]:
     """Return the listeners of ``owners``: the Gateway, then its ListenerSets by age.
 
     ``ports``: the only port for each protocol, if the Gateway is on the nodes' own addresses.
@@ -77,8 +77,8 @@ def checked_listeners(
 
 def _checked(
     view: View,
-    gateway: Resource[GatewaySpec],
-    owner: Resource[Any],
+    gateway: Parsed[GatewaySpec],
+    owner: Parsed[Any],
     spec: ListenerSpec,
     ports: Mapping[str, int] | None,
 ) -> CheckedListener:

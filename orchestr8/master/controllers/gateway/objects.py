@@ -21,7 +21,7 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pass
 
 
-class Reference(_Part, frozen=True, kw_only=True):
+class TargetRef(_Part, frozen=True, kw_only=True):
     """Names an object. Without ``namespace`` it lies beside the one that refers to it."""
 
     name: str
@@ -32,14 +32,14 @@ class Reference(_Part, frozen=True, kw_only=True):
     port: int | None = None
 
 
-class ParentReference(Reference, frozen=True, kw_only=True):
+class ParentRef(TargetRef, frozen=True, kw_only=True):
     group: str = GROUP
     kind: str = "Gateway"
 
 
 class GatewayClassSpec(_Part, frozen=True, kw_only=True):
     controller_name: str
-    parameters_ref: Reference | None = None
+    parameters_ref: TargetRef | None = None
 
 
 class Namespaces(_Part, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ class ListenerTls(_Part, frozen=True, kw_only=True):
 
     mode: str = "Terminate"
     frontend_validation: Any = None
-    certificate_refs: tuple[Reference, ...] = ()
+    certificate_refs: tuple[TargetRef, ...] = ()
 
 
 class ListenerSpec(_Part, frozen=True, kw_only=True):
@@ -81,7 +81,7 @@ class ListenerSpec(_Part, frozen=True, kw_only=True):
 
 
 class ClientValidation(_Part, frozen=True, kw_only=True):
-    ca_certificate_refs: tuple[Reference, ...] = ()
+    ca_certificate_refs: tuple[TargetRef, ...] = ()
     mode: str = "AllowValidOnly"
 
 
@@ -107,7 +107,7 @@ class FrontendTls(_Part, frozen=True, kw_only=True):
 
 
 class GatewayBackendTls(_Part, frozen=True, kw_only=True):
-    client_certificate_ref: Reference | None = None
+    client_certificate_ref: TargetRef | None = None
 
 
 class GatewayTls(_Part, frozen=True, kw_only=True):
@@ -115,7 +115,7 @@ class GatewayTls(_Part, frozen=True, kw_only=True):
     backend: GatewayBackendTls = GatewayBackendTls()
 
 
-class Address(_Part, frozen=True, kw_only=True):
+class GatewayAddress(_Part, frozen=True, kw_only=True):
     type: str = "IPAddress"
     value: str = ""
 
@@ -123,20 +123,20 @@ class Address(_Part, frozen=True, kw_only=True):
 class Infrastructure(_Part, frozen=True, kw_only=True):
     labels: dict[str, str] = {}
     annotations: dict[str, str] = {}
-    parameters_ref: Reference | None = None
+    parameters_ref: TargetRef | None = None
 
 
 class GatewaySpec(_Part, frozen=True, kw_only=True):
     gateway_class_name: str
     listeners: tuple[ListenerSpec, ...] = ()
-    addresses: tuple[Address, ...] = ()
+    addresses: tuple[GatewayAddress, ...] = ()
     allowed_listeners: Allowed = Allowed()
     infrastructure: Infrastructure = msgspec.field(default_factory=Infrastructure)
     tls: GatewayTls = GatewayTls()
 
 
 class ListenerSetSpec(_Part, frozen=True, kw_only=True):
-    parent_ref: ParentReference
+    parent_ref: ParentRef
     listeners: tuple[ListenerSpec, ...] = ()
 
 
@@ -204,10 +204,10 @@ class Filter(_Part, frozen=True, kw_only=True):
     request_redirect: UrlChange | None = None
     url_rewrite: UrlChange = UrlChange()
     cors: CorsFilter | None = None
-    extension_ref: Reference | None = None
+    extension_ref: TargetRef | None = None
 
 
-class BackendReference(Reference, frozen=True, kw_only=True):
+class BackendRef(TargetRef, frozen=True, kw_only=True):
     kind: str = "Service"
     weight: int = 1
     filters: tuple[Filter, ...] = ()
@@ -223,14 +223,14 @@ class RouteRule(_Part, frozen=True, kw_only=True):
 
     matches: tuple[RouteMatch, ...] = ()
     filters: tuple[Filter, ...] = ()
-    backend_refs: tuple[BackendReference, ...] = ()
+    backend_refs: tuple[BackendRef, ...] = ()
     timeouts: RouteTimeouts = RouteTimeouts()
     retry: Any = None
     session_persistence: Any = None
 
 
 class RouteSpec(_Part, frozen=True, kw_only=True):
-    parent_refs: tuple[ParentReference, ...] = ()
+    parent_refs: tuple[ParentRef, ...] = ()
     hostnames: tuple[str, ...] = ()
     rules: tuple[RouteRule, ...] = ()
 
@@ -253,20 +253,20 @@ class AlternativeName(_Part, frozen=True, kw_only=True):
 
 class BackendValidation(_Part, frozen=True, kw_only=True):
     hostname: str
-    ca_certificate_refs: tuple[Reference, ...] = ()
+    ca_certificate_refs: tuple[TargetRef, ...] = ()
     well_known: str = msgspec.field(name="wellKnownCACertificates", default="")
     subject_alt_names: tuple[AlternativeName, ...] = ()
 
 
 class BackendTlsPolicySpec(_Part, frozen=True, kw_only=True):
-    target_refs: tuple[Reference, ...]
+    target_refs: tuple[TargetRef, ...]
     validation: BackendValidation
 
 
 Spec = TypeVar("Spec")
 
 
-class Resource(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
+class Parsed(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
     """Holds a stored object with its spec read. It equals only itself, so that it can be a key."""
 
     obj: CustomObject
@@ -293,37 +293,37 @@ class Resource(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
         return f"{self.kind} {self.namespace}/{self.name}"
 
 
-class Reader(Generic[Spec]):
+class KindReader(Generic[Spec]):
     """Returns the objects of one kind when called, the oldest first. ``stored_as`` is the kind's name in the state."""
 
     def __init__(self, kind: str, spec: type[Spec]) -> None:
         self.stored_as = f"{kind}.{GROUP}"
         self._read = partial(_read, self.stored_as, spec)
 
-    def __call__(self, view: View) -> list[Resource[Spec]]:
+    def __call__(self, view: View) -> list[Parsed[Spec]]:
         return view.derived(frozenset({self.stored_as}), self._read)
 
 
-def _read(kind: str, spec: type[Spec], view: View) -> list[Resource[Spec]]:
+def _read(kind: str, spec: type[Spec], view: View) -> list[Parsed[Spec]]:
     resources = []
     for stored in view.stored_list(kind):
         # Only a definition that is not Gateway API's lets such an object in; it must not cost the others anything.
         with contextlib.suppress(msgspec.ValidationError):
             if isinstance(stored.obj, CustomObject):
-                resources.append(Resource(stored.obj, msgspec.convert(stored.obj.spec, spec)))
+                resources.append(Parsed(stored.obj, msgspec.convert(stored.obj.spec, spec)))
     return sorted(resources, key=lambda each: each.age)
 
 
-classes = Reader("GatewayClass", GatewayClassSpec)
-gateways = Reader("Gateway", GatewaySpec)
-listener_sets = Reader("ListenerSet", ListenerSetSpec)
-grants = Reader("ReferenceGrant", ReferenceGrantSpec)
-policies = Reader("BackendTLSPolicy", BackendTlsPolicySpec)
-_ROUTES = tuple(Reader(kind, RouteSpec) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute"))
-_READERS: tuple[Reader[Any], ...] = (classes, gateways, listener_sets, grants, policies, *_ROUTES)
+classes = KindReader("GatewayClass", GatewayClassSpec)
+gateways = KindReader("Gateway", GatewaySpec)
+listener_sets = KindReader("ListenerSet", ListenerSetSpec)
+grants = KindReader("ReferenceGrant", ReferenceGrantSpec)
+policies = KindReader("BackendTLSPolicy", BackendTlsPolicySpec)
+_ROUTES = tuple(KindReader(kind, RouteSpec) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute"))
+_READERS: tuple[KindReader[Any], ...] = (classes, gateways, listener_sets, grants, policies, *_ROUTES)
 KINDS = frozenset(each.stored_as for each in _READERS)
 
 
-def routes(view: View) -> list[Resource[RouteSpec]]:
+def routes(view: View) -> list[Parsed[RouteSpec]]:
     """Return the routes of all kinds, the oldest first."""
     return sorted((route for reader in _ROUTES for route in reader(view)), key=lambda each: each.age)

@@ -14,7 +14,7 @@ from orchestr8.api.config import ConfigMap, Namespace, Secret
 from orchestr8.errors import BadRequest
 from orchestr8.master.controllers.gateway import GROUP, objects
 from orchestr8.master.controllers.gateway.conditions import Fault, together
-from orchestr8.master.controllers.gateway.objects import Namespaces, Reference, Resource
+from orchestr8.master.controllers.gateway.objects import Namespaces, Parsed, TargetRef
 from orchestr8.master.controllers.routes.certificates import authorities_problem, read_certificate
 from orchestr8.master.controllers.routes.model import Certificate
 from orchestr8.store.view import View
@@ -35,7 +35,7 @@ def allows(view: View, allowed: Namespaces, default: str, home: str, namespace: 
         return False
 
 
-def grant_fault(view: View, source: Resource[Any], target: Reference) -> Fault | None:
+def grant_fault(view: View, source: Parsed[Any], target: TargetRef) -> Fault | None:
     """Return that ``source`` may not refer to an object of the core group, or None."""
     if target.namespace in ("", source.namespace):
         return None
@@ -61,11 +61,11 @@ def _grants(view: View) -> frozenset[_Grant]:
     )
 
 
-def kind_text(reference: Reference) -> str:
+def kind_text(reference: TargetRef) -> str:
     return f"{reference.kind}.{reference.group}" if reference.group else reference.kind
 
 
-def certificate(view: View, source: Resource[Any], reference: Reference, invalid: str) -> Certificate | Fault:
+def certificate(view: View, source: Parsed[Any], reference: TargetRef, invalid: str) -> Certificate | Fault:
     """Return the certificate and key of a Secret. ``invalid``: the reason if there is none."""
     if kind_text(reference) != "Secret":
         return Fault(invalid, f"a certificate must be in a Secret, not in a {kind_text(reference)}")
@@ -77,7 +77,7 @@ def certificate(view: View, source: Resource[Any], reference: Reference, invalid
 
 
 def authorities(
-    view: View, source: Resource[Any], references: Iterable[Reference], wrong_kind: str
+    view: View, source: Parsed[Any], references: Iterable[TargetRef], wrong_kind: str
 ) -> tuple[str, Fault | None]:
     """Return the PEM of those that can be read, and what is wrong with the others."""
     found = [_authority(view, source, each, wrong_kind) for each in references]
@@ -85,7 +85,7 @@ def authorities(
     return pem, together(each for each in found if isinstance(each, Fault))
 
 
-def _authority(view: View, source: Resource[Any], reference: Reference, wrong_kind: str) -> str | Fault:
+def _authority(view: View, source: Parsed[Any], reference: TargetRef, wrong_kind: str) -> str | Fault:
     kind, namespace = kind_text(reference), reference.namespace or source.namespace
     if kind not in ("ConfigMap", "Secret"):
         return Fault(wrong_kind, f"authorities must be in a ConfigMap or a Secret, not in a {kind}")

@@ -18,13 +18,13 @@ from orchestr8.master.controllers.gateway import references
 from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies
 from orchestr8.master.controllers.gateway.conditions import Fault, together
 from orchestr8.master.controllers.gateway.objects import (
-    BackendReference,
+    BackendRef,
     Filter,
     GrpcMethod,
     HeaderModifier,
     NamedValue,
+    Parsed,
     PathModifier,
-    Resource,
     RouteMatch,
     RouteRule,
     RouteSpec,
@@ -56,7 +56,7 @@ class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
     refusal: Fault | None
 
 
-def route_rules(view: View, route: Resource[RouteSpec], policies: BackendPolicies) -> RouteRules:
+def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies) -> RouteRules:
     rules: list[model.Rule] = []
     unresolved: list[Fault] = []
     dropped: list[Fault] = []
@@ -94,7 +94,7 @@ def route_rules(view: View, route: Resource[RouteSpec], policies: BackendPolicie
 
 
 def _backend(
-    view: View, route: Resource[RouteSpec], reference: BackendReference, policies: BackendPolicies
+    view: View, route: Parsed[RouteSpec], reference: BackendRef, policies: BackendPolicies
 ) -> model.Backend | Fault:
     if references.kind_text(reference) != "Service":
         return Fault("InvalidKind", f"a backend must be a Service, not a {references.kind_text(reference)}")

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from orchestr8.master import settings
-from orchestr8.master.controllers.gateway.addresses import NO_PROXY, Placement, wished_addresses
+from orchestr8.master.controllers.gateway.addresses import NO_PROXY, GatewayPlacement, wished_addresses
 from orchestr8.master.controllers.gateway.conditions import Fault
 from orchestr8.master.controllers.gateway.hosts import hosts
 from orchestr8.master.controllers.gateway.listeners import covering
@@ -70,7 +70,7 @@ def taken_from_ingresses(view: View) -> dict[str, tuple[str, ...]]:
 
 def placements(
     found: Survey, first: SurveyedGateway, addresses: tuple[str, ...], fault: Fault | None
-) -> dict[SurveyedGateway, Placement]:
+) -> dict[SurveyedGateway, GatewayPlacement]:
     """Return where each Gateway is. ``addresses``: of the nodes that serve; ``fault``: why changes are not served."""
     others = Fault("AddressNotAssigned", f"the older {first.resource} has the nodes' ports: set {_POOLS} to serve more")
     wished = wished_addresses(first.resource.spec)
@@ -80,4 +80,4 @@ def placements(
         fault = NO_PROXY
     elif missing := [each for each in wished if each not in addresses]:
         fault = Fault("AddressNotUsable", f"{missing[0]} is no address of a node that serves, nor in {_POOLS}")
-    return {**dict.fromkeys(found.gateways, Placement(fault=others)), first: Placement(addresses, fault)}
+    return {**dict.fromkeys(found.gateways, GatewayPlacement(fault=others)), first: GatewayPlacement(addresses, fault)}

@@ -15,11 +15,11 @@ import msgspec
 from orchestr8.api.custom.object import with_status
 from orchestr8.master import settings
 from orchestr8.master.controllers.gateway import CONTROLLER, GROUP, objects
-from orchestr8.master.controllers.gateway.addresses import Placement
+from orchestr8.master.controllers.gateway.addresses import GatewayPlacement
 from orchestr8.master.controllers.gateway.conditions import Fault, Finding, Json, conditions, unless, warning
 from orchestr8.master.controllers.gateway.installation import version_fault
 from orchestr8.master.controllers.gateway.listeners import INSECURE, CheckedListener
-from orchestr8.master.controllers.gateway.objects import Resource
+from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.survey import (
     Survey,
     SurveyedGateway,
@@ -48,15 +48,19 @@ SUPPORTED_FEATURES = (
 _NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses")
 HOST_CONFLICT = "HostConflict"  # our own condition: an older Ingress has the host
 _OFF = "Gateway API is switched off: set spec.gateway.enabled of the ClusterSettings"
-_NOWHERE = Placement(fault=Fault("NoResources", "the proxies have no port left"))  # or it is not accepted
+_NOWHERE = GatewayPlacement(fault=Fault("NoResources", "the proxies have no port left"))  # or it is not accepted
 _ADDRESSES_MAX, _ANCESTORS_MAX, _PARENTS_MAX = 16, 16, 32  # as the definitions have them
 
 Entries = Iterable[tuple[Json, Sequence[Finding]]]  # a parent or an ancestor, and the conditions for it
-Statuses = Iterator[tuple[Resource[Any], Json]]
+Statuses = Iterator[tuple[Parsed[Any], Json]]
 
 
 def status_writes(
-    view: View, found: Survey, placements: Mapping[SurveyedGateway, Placement], lost: Collection[str], now: datetime
+    view: View,
+    found: Survey,
+    placements: Mapping[SurveyedGateway, GatewayPlacement],
+    lost: Collection[str],
+    now: datetime,
 ) -> list[UpdateStatus]:
     """Return the writes for all that differ. ``lost``: hosts of the shared Gateway that an Ingress has."""
     is_on = settings.cluster_settings(view).spec.gateway.enabled
@@ -68,11 +72,11 @@ def status_writes(
     return [UpdateStatus(with_status(each.obj, status)) for each, status in statuses if status != _before(each)]
 
 
-def _before(resource: Resource[Any]) -> Json:
+def _before(resource: Parsed[Any]) -> Json:
     return resource.obj.status or {}
 
 
-def _conditions(resource: Resource[Any], findings: Iterable[Finding], now: datetime) -> Json:
+def _conditions(resource: Parsed[Any], findings: Iterable[Finding], now: datetime) -> Json:
     return {"conditions": conditions(resource.obj, _before(resource), findings, now)}
 
 
@@ -93,7 +97,9 @@ def _of_classes(view: View, found: Survey, now: datetime) -> Statuses:
         yield each, {**_conditions(each, findings, now), "supportedFeatures": features}
 
 
-def _of_gateway(gateway: SurveyedGateway, placement: Placement, lost: Collection[str], now: datetime) -> Statuses:
+def _of_gateway(
+    gateway: SurveyedGateway, placement: GatewayPlacement, lost: Collection[str], now: datetime
+) -> Statuses:
     resource = gateway.resource
     own = gateway.listeners[resource]
     refusal = gateway.refusal or (None if gateway.accepted else _not_valid(own))
@@ -155,7 +161,7 @@ def _host_conflict(hosts: Iterable[str], lost: Collection[str]) -> list[Finding]
 
 
 def _of_listeners(
-    gateway: SurveyedGateway, owner: Resource[Any], idle: Fault | None, lost: Collection[str], now: datetime
+    gateway: SurveyedGateway, owner: Parsed[Any], idle: Fault | None, lost: Collection[str], now: datetime
 ) -> list[Json]:
     before = {each.get("name"): each for each in _before(owner).get("listeners") or ()}
     statuses = []
@@ -180,7 +186,7 @@ def _of_listeners(
 
 
 def _of_routes(view: View, found: Survey, lost: Collection[str], now: datetime) -> Statuses:
-    entries: dict[Resource[Any], list[tuple[Json, list[Finding]]]] = {}
+    entries: dict[Parsed[Any], list[tuple[Json, list[Finding]]]] = {}
     for route in found.routes:
         for index, parent in route.parents.items():
             hosts = [host for each in parent.hosts.values() for host in each]
@@ -196,7 +202,7 @@ def _of_routes(view: View, found: Survey, lost: Collection[str], now: datetime) 
 
 
 def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
-    users: dict[tuple[str, str], set[Resource[Any]]] = {}  # a Service -> the Gateways that lead to it
+    users: dict[tuple[str, str], set[Parsed[Any]]] = {}  # a Service -> the Gateways that lead to it
     for route in found.routes:
         for service in route.rules.services:
             users.setdefault(service, set()).update(
@@ -216,7 +222,7 @@ def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
         yield each, _with_entries(each, "ancestors", "ancestorRef", entries.get(each, ()), _ANCESTORS_MAX, now)
 
 
-def _with_entries(resource: Resource[Any], field: str, key: str, ours: Entries, at_most: int, now: datetime) -> Json:
+def _with_entries(resource: Parsed[Any], field: str, key: str, ours: Entries, at_most: int, now: datetime) -> Json:
     """Return the status with exactly these entries of ours in its list ``field``, as far as there is room."""
     before = _before(resource)
     wanted = {_identity(reference): (reference, findings) for reference, findings in ours}

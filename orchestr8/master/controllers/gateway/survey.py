@@ -24,10 +24,10 @@ from orchestr8.master.controllers.gateway.objects import (
     GatewayClassSpec,
     GatewaySpec,
     ListenerSetSpec,
-    ParentReference,
-    Reference,
-    Resource,
+    ParentRef,
+    Parsed,
     RouteSpec,
+    TargetRef,
 )
 from orchestr8.master.controllers.gateway.rules import RouteRules, route_rules
 from orchestr8.master.controllers.routes import model
@@ -36,10 +36,10 @@ from orchestr8.store.view import View
 READ_KINDS = objects.KINDS | {"ClusterSettings", "ConfigMap", "EndpointSlice", "Namespace", "Node", "Secret", "Service"}
 
 
-class Attachment(msgspec.Struct, frozen=True, kw_only=True):
+class RouteAttachment(msgspec.Struct, frozen=True, kw_only=True):
     """Says what became of one of a route's parentRefs. ``hosts``: what the route has on each listener."""
 
-    reference: ParentReference
+    reference: ParentRef
     gateway: SurveyedGateway
     hosts: dict[CheckedListener, tuple[str, ...]]
     refusal: Fault | None
@@ -48,9 +48,9 @@ class Attachment(msgspec.Struct, frozen=True, kw_only=True):
 class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
     """Holds a route that names a parent of ours. ``parents``: by the place in its parentRefs."""
 
-    resource: Resource[RouteSpec]
+    resource: Parsed[RouteSpec]
     rules: RouteRules
-    parents: dict[int, Attachment] = {}
+    parents: dict[int, RouteAttachment] = {}
 
 
 class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
@@ -60,10 +60,10 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
     ``routes``: for each listener, the oldest first, with their hosts. ``client_certificate``: shown to backends.
     """
 
-    resource: Resource[GatewaySpec]
+    resource: Parsed[GatewaySpec]
     refusal: Fault | None
-    listeners: dict[Resource[Any], list[CheckedListener]]
-    outsiders: list[Resource[ListenerSetSpec]]
+    listeners: dict[Parsed[Any], list[CheckedListener]]
+    outsiders: list[Parsed[ListenerSetSpec]]
     client_certificate: model.Certificate | Fault | None
     routes: dict[CheckedListener, dict[SurveyedRoute, tuple[str, ...]]] = {}
 
@@ -129,20 +129,20 @@ def survey(view: View) -> Survey:
     return view.derived(READ_KINDS, _survey)
 
 
-def our_classes(view: View) -> dict[str, Resource[GatewayClassSpec]]:
+def our_classes(view: View) -> dict[str, Parsed[GatewayClassSpec]]:
     return {each.name: each for each in objects.classes(view) if each.spec.controller_name == CONTROLLER}
 
 
-def our_gateways(view: View) -> list[Resource[GatewaySpec]]:
+def our_gateways(view: View) -> list[Parsed[GatewaySpec]]:
     classes = our_classes(view)
     return [each for each in objects.gateways(view) if each.spec.gateway_class_name in classes]
 
 
-def parameters_fault(reference: Reference | None) -> Fault | None:
+def parameters_fault(reference: TargetRef | None) -> Fault | None:
     return Fault("InvalidParameters", "no parameters are known: remove parametersRef") if reference else None
 
 
-def parent_key(child: Resource[Any], reference: ParentReference) -> tuple[str, str, str]:
+def parent_key(child: Parsed[Any], reference: ParentRef) -> tuple[str, str, str]:
     """Return kind, namespace and name; a kind of another group is none of ours."""
     return reference.kind if reference.group == GROUP else "", reference.namespace or child.namespace, reference.name
 
@@ -154,7 +154,7 @@ def _survey(view: View) -> Survey:
     has_pools, classes = bool(spec.load_balancer.pools), our_classes(view)
     https = spec.ingress.https_port or HTTPS_PORT
     node_ports = {"HTTP": spec.ingress.http_port or HTTP_PORT, "HTTPS": https, "TLS": https}
-    sets: dict[tuple[str, str, str], list[Resource[ListenerSetSpec]]] = {}
+    sets: dict[tuple[str, str, str], list[Parsed[ListenerSetSpec]]] = {}
     for each in objects.listener_sets(view):
         sets.setdefault(parent_key(each, each.spec.parent_ref), []).append(each)
     gateways, shared = [], None
@@ -178,9 +178,9 @@ def _refusal(spec: GatewaySpec, of_class: GatewayClassSpec) -> Fault | None:
 
 def _gateway(
     view: View,
-    resource: Resource[GatewaySpec],
+    resource: Parsed[GatewaySpec],
     refusal: Fault | None,
-    sets: list[Resource[ListenerSetSpec]],
+    sets: list[Parsed[ListenerSetSpec]],
     ports: dict[str, int] | None,
 ) -> SurveyedGateway:
     allowed, shown = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
@@ -218,7 +218,7 @@ def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolici
             hosts = {} if isinstance(found, Fault) else found
             refusal = refusal or budgets[gateway].take(route.rules.rules, hosts)
             hosts = {} if refusal else hosts
-            route.parents[index] = Attachment(reference=reference, gateway=gateway, hosts=hosts, refusal=refusal)
+            route.parents[index] = RouteAttachment(reference=reference, gateway=gateway, hosts=hosts, refusal=refusal)
             for listener, names in hosts.items():
                 gateway.routes.setdefault(listener, {})[route] = names
         yield route
