@@ -40,6 +40,13 @@ def joined(headers) -> dict[str, str]:
     return found
 
 
+class _ClosingSocket(ssl.SSLSocket):
+    """Closes itself: ``wrap_socket`` drops one open if its peer has reset the connection before the handshake."""
+
+    def __del__(self) -> None:
+        self.close()
+
+
 class Echoes:
     def __init__(self) -> None:
         self._sockets: set[socket.socket] = set()
@@ -67,6 +74,7 @@ class Echoes:
         context = None
         if tls is not None:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.sslsocket_class = _ClosingSocket
             load_certificate(context, tls)
             context.set_alpn_protocols(["h2" if http2 else "http/1.1"])
             context.sni_callback = lambda connection, asked, _: setattr(connection, "asked_name", asked)
