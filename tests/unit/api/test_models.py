@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from orchestr8.api import kinds
+from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.network_settings import NodeOverlay
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.custom.definition import JSONSchemaProps
@@ -23,7 +24,9 @@ MODELS = reachable([*(kind.cls for kind in kinds.SERVED), *kinds.BODIES.values()
 _WITHOUT_CLIENT = (GROUP, "metrics.k8s.io")  # the official client has no models of these
 # What a Node of ours says besides has models of its own, in modules that hold nothing of Kubernetes'.
 _ALL_THEIRS = [*(kind.cls for kind in kinds.KINDS if kind.group not in _WITHOUT_CLIENT), *kinds.BODIES.values()]
-_THEIRS = [cls for cls in reachable(_ALL_THEIRS) if cls.__module__ != NodeOverlay.__module__]
+_THEIRS = [
+    cls for cls in reachable(_ALL_THEIRS) if cls.__module__ not in (NodeOverlay.__module__, NewestImage.__module__)
+]
 # Spelled differently in the Python client, which puts the group in front of a name that two groups have.
 CLIENT_NAMES = {
     "APIServiceReference": "ApiregistrationV1ServiceReference",
