@@ -188,7 +188,7 @@ def test_policy_and_peers_are_told_before_the_pod_that_they_are_for() -> None:
     cluster.world.put(pod("x", "a", "w1", running=False))
     change = next(each for each in cluster.world.state.since(cluster._told))
     (message,) = cluster.assigned["w1"].changes(cluster.world.view, [change.key])
-    assert [each["kind"] for each in message["put"]] == ["PeerSet", "NetworkPolicy", "Pod"]
+    assert [each["kind"] for each in message["put"]] == ["Namespace", "PeerSet", "NetworkPolicy", "Pod"]
 
 
 def test_a_pod_that_comes_makes_one_set_of_one_node_new() -> None:
