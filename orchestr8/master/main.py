@@ -344,7 +344,8 @@ def _controllers(
             nursery.start_soon(run_rotations, keeper, nodes.workers)
             nursery.start_soon(run_migrations, leadership, deps)
             if context.read_commit is not None:
-                nursery.start_soon(run_sources, leadership, deps, context.read_commit)
+                inside = (ranges.cluster_cidr, ranges.service_cidr)
+                nursery.start_soon(run_sources, leadership, deps, context.read_commit, inside)
             nursery.start_soon(own_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:

@@ -117,6 +117,10 @@ def check_room(counts: Counter[str], namespace: str) -> None:
         raise BadRequest(f"the cluster has {limits.CHANNELS} channels already: remove one")
 
 
+def refusal_text(what: str) -> str:
+    return f"url: it leads to {what}, which only a channel of the whole cluster may call"
+
+
 def parse_settings(namespace: str, data: Mapping[str, bytes]) -> Settings:
     """Return the settings in a Secret's data. Raises BadRequest, which names the key and never quotes a value."""
     texts = {key: value.decode("utf-8-sig", errors="replace") for key, value in data.items()}

@@ -18,10 +18,9 @@ from typing import Any, BinaryIO, cast
 import trio
 
 from orchestr8 import limits
-from orchestr8.addresses import parse_address
 from orchestr8.errors import Unavailable
-from orchestr8.master.notifications.channels import HTTPS, SMTP, SMTPS, Settings
-from orchestr8.master.notifications.guard import OF_A_HOST, Guard, refusal_text
+from orchestr8.master.address_guard import AddressRefused, Guard, resolve
+from orchestr8.master.notifications.channels import HTTPS, SMTP, SMTPS, Settings, refusal_text
 from orchestr8.version import VERSION
 
 Deliver = Callable[[Settings, bytes, Guard | None], Awaitable[None]]
@@ -42,6 +41,8 @@ async def deliver(settings: Settings, message: bytes, guard: Guard | None) -> No
                 finally:
                     with contextlib.suppress(OSError):
                         connection.shutdown(socket.SHUT_RDWR)  # which also ends a thread that still waits
+    except AddressRefused as refusal:
+        raise Unavailable(refusal_text(str(refusal))) from refusal
     except trio.TooSlowError as error:
         raise Unavailable(f"it has not answered within {limits.NOTIFICATION_SECONDS} s") from error
     except (OSError, ValueError, http.client.HTTPException) as error:  # a ValueError: the host is no valid name
@@ -49,13 +50,8 @@ async def deliver(settings: Settings, message: bytes, guard: Guard | None) -> No
 
 
 async def _connect(settings: Settings, guard: Guard | None) -> socket.socket:
-    found = await trio.socket.getaddrinfo(settings.address.host, settings.address.port, type=socket.SOCK_STREAM)
-    if guard is not None:
-        for family, *_, place in found:
-            if what := guard.refusal(parse_address(str(place[0]).partition("%")[0])) or _own_address(family, place):
-                raise Unavailable(refusal_text(what))
     failure: OSError = TimeoutError()
-    for family, *_, place in found:
+    for family, place in await resolve(settings.address.host, settings.address.port, guard):
         try:
             with trio.move_on_after(_CONNECT_SECONDS), trio.socket.socket(family) as attempt:
                 await attempt.connect(place)
@@ -63,17 +59,6 @@ async def _connect(settings: Settings, guard: Guard | None) -> socket.socket:
         except OSError as error:
             failure = error
     raise failure
-
-
-def _own_address(family: int, place: Any) -> str:
-    """Return a refusal for an address of this host that the cluster does not know, such as that of a second link.
-
-    To connect a datagram socket sends nothing: the kernel only chooses the address that it would send from.
-    """
-    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.connect(place)
-        return OF_A_HOST if probe.getsockname()[0] == probe.getpeername()[0] else ""
-    return ""
 
 
 def _blocking(

@@ -10,6 +10,7 @@ import contextlib
 import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -18,12 +19,12 @@ from orchestr8 import limits
 from orchestr8.dashboard_addresses import page_address
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master.address_guard import Guard, cluster_guard
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications import decide, message, record
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
-from orchestr8.master.notifications.guard import Guard, cluster_guard
 from orchestr8.master.notifications.record import Failure, Record
 from orchestr8.master.problems.masters import no_quorum
 from orchestr8.problems import FAILURE, Problem
@@ -60,16 +61,25 @@ class Notifier:
         self._page = page_address(server, "problems")
         self._ranges = ranges
         self._senders = {is_trusted: trio.CapacityLimiter(_AT_ONCE) for is_trusted in (True, False)}
+        self._turns = WeakValueDictionary[str, trio.Lock]()  # slow receivers of one namespace take one place, not all
 
     def guard(self) -> Guard:
         return cluster_guard(self._deps.store.view(), self._deps.masters.host_names(), self._ranges)
 
     async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> None:
         """Try once. Raises Unavailable."""
-        async with self._senders[channel.is_trusted]:
+        turn = trio.Lock() if channel.is_trusted else self._turns.setdefault(channel.namespace, trio.Lock())
+        async with turn, self._senders[channel.is_trusted]:
             envelope = message.Envelope(id=id_, master=self.me, page=self._page, at=self._deps.clock.now())
-            written = (message.mail if settings.address.is_mail else message.webhook_body)(settings, notice, envelope)
-            await self._deliver(settings, written, None if channel.is_trusted else self.guard())
+            write = message.mail if settings.address.is_mail else message.webhook_body
+            guard = None if channel.is_trusted else self.guard()
+            try:
+                await self._deliver(settings, write(settings, notice, envelope), guard)
+            except Unavailable:
+                raise
+            except Exception as error:  # users choose the receiver, whose answer must not end leader after leader
+                get_logger().error("unforeseen error", channel=channel.typed, exc_info=error)
+                raise Unavailable("an internal error occurred; the master's log has the details") from error
 
     async def lead(self, leadership: Leadership) -> None:
         """Tell of all problems, until cancelled."""
@@ -98,7 +108,11 @@ class Notifier:
             while True:
                 await trio.sleep_until(next_tick(LOOK_SECONDS))
                 progress = self._of_channels(progress, is_on_record=leadership is not None)
-                problems = _by_namespace(await find() if progress else {})
+                try:
+                    problems = _by_namespace(await find() if progress else {})
+                except Exception as error:  # noqa: BLE001 - it reads users' objects, and so would the next leader
+                    get_logger().error("the problems cannot be listed, so nobody is notified", exc_info=error)
+                    continue
                 for own in progress.values():
                     if notice := self._due(own, problems):
                         own.sending = trio.CancelScope()

@@ -29,9 +29,9 @@ from orchestr8.master.notifications.channels import (
     channels,
     check_room,
     parse_settings,
+    refusal_text,
 )
 from orchestr8.master.notifications.decide import Notice
-from orchestr8.master.notifications.guard import refusal_text
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.store.view import View
 

@@ -2,6 +2,7 @@
 
 Nothing is checked out: the files are read from git's objects, so no link, hook, filter or submodule of the repository
 has any effect. git runs without the host's configuration and keys, and knows no transports but http, https and ssh.
+It resolves no name and follows no redirect, so it calls only addresses that the guard has seen.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.manifest_text import SUFFIXES
+from orchestr8.master.address_guard import AddressRefused, Guard, resolve
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 
 _PROGRAMS = "/usr/local/bin:/usr/bin:/bin"
@@ -46,11 +48,13 @@ class Commit(msgspec.Struct, frozen=True):
     files: dict[str, bytes]
 
 
-# (spec, data of its Secret, the commit that was read last) to the newest commit. Raises SourceFailure.
-ReadCommit = Callable[[SourceSpec, Mapping[str, bytes], Commit | None], Awaitable[Commit]]
+# (spec, data of its Secret, the commit that was read last, the guard) to the newest commit. Raises SourceFailure.
+ReadCommit = Callable[[SourceSpec, Mapping[str, bytes], Commit | None, Guard | None], Awaitable[Commit]]
 
 
-async def read_commit(spec: SourceSpec, secret: Mapping[str, bytes], known: Commit | None) -> Commit:
+async def read_commit(
+    spec: SourceSpec, secret: Mapping[str, bytes], known: Commit | None, guard: Guard | None
+) -> Commit:
     """Return the newest commit; ``known`` itself, without a fetch, if the branch has not moved."""
     for program, package in (("git", "git"), *((("ssh", "openssh-client"),) if spec.is_ssh else ())):
         if shutil.which(program, path=_PROGRAMS) is None:
@@ -59,7 +63,8 @@ async def read_commit(spec: SourceSpec, secret: Mapping[str, bytes], known: Comm
         folder = Path(tempfile.mkdtemp(prefix="orchestr8-source-"))
         try:
             with trio.move_on_after(limits.SOURCE_FETCH_SECONDS):
-                return await _read(_Git(folder, _environment(folder, spec, secret)), spec, known)
+                environment = _environment(folder, spec, secret, await _addresses(spec, guard))
+                return await _read(_Git(folder, environment), spec, known)
         finally:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(shutil.rmtree, folder, True)
@@ -67,6 +72,17 @@ async def read_commit(spec: SourceSpec, secret: Mapping[str, bytes], known: Comm
         raise SourceFailure(f"git cannot be run: {error.strerror}", "orchestr8 doctor --all") from error
     cause = f"{spec.url} was not read within {limits.SOURCE_FETCH_SECONDS} s"
     raise SourceFailure(cause, f"git ls-remote {shlex.quote(spec.url)}  # on the leading master: does it answer?")
+
+
+async def _addresses(spec: SourceSpec, guard: Guard | None) -> list[str]:
+    host, port = spec.server
+    try:
+        return [place[0] for _, place in await resolve(host, port, guard)]
+    except AddressRefused as refusal:
+        cause = f"{host} leads to {refusal}, which only an administrator's source may call"
+        raise SourceFailure(cause, _ADD_AGAIN) from refusal
+    except (OSError, ValueError) as error:
+        raise SourceFailure(f"the name {host} is not found", f"getent hosts {host}  # on the leading master") from error
 
 
 async def _read(git: _Git, spec: SourceSpec, known: Commit | None) -> Commit:
@@ -110,9 +126,11 @@ def _manifest_blobs(listing: bytes, folder: str) -> dict[str, tuple[str, int]]:
     return blobs
 
 
-def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes]) -> dict[str, str]:
+def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes], addresses: list[str]) -> dict[str, str]:
     """Return all variables of git. Credentials go there and into files, because every user can read arguments."""
-    settings = dict(_SETTINGS)
+    host, port = spec.server
+    bracketed = (f"[{each}]" if ":" in each else each for each in addresses)
+    settings = _SETTINGS | {"http.curloptResolve": f"*:{port}:{','.join(bracketed)}"}  # however curl spells the host
     needed = ("ssh-privatekey", "known_hosts") if spec.is_ssh else () if "ca.crt" in secret else ("password",)
     if spec.secret and (missing := [key for key in needed if not secret.get(key)]):
         raise SourceFailure(f"Secret {spec.secret} has no {' and no '.join(missing)}", "orchestr8 source add --help")
@@ -128,6 +146,7 @@ def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes]) ->
         *("BatchMode=yes", "IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes"),
         *("GlobalKnownHostsFile=/dev/null", f"UserKnownHostsFile={folder}/known_hosts"),
         f"IdentityFile={folder}/ssh-privatekey",
+        *(f"HostName={addresses[0]}", f"Port={port}", f"HostKeyAlias={host if port == 22 else f'[{host}]:{port}'}"),
     )
     environment = {
         "PATH": _PROGRAMS,

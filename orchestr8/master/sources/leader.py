@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
@@ -14,6 +14,7 @@ from orchestr8 import limits
 from orchestr8.clock import to_seconds
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.master.address_guard import cluster_guard
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.protocols import TransactionProposer
 from orchestr8.master.sources import record
@@ -22,8 +23,6 @@ from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.store.view import View
 
-_ACCOUNT = "system:serviceaccount:"
-
 
 @dataclass(slots=True)
 class _Task:
@@ -31,14 +30,19 @@ class _Task:
     woken: trio.Event = field(default_factory=trio.Event)
 
 
-async def run_sources(leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit) -> None:
-    """Keep a task for each source, until cancelled. One that is removed or added anew is stopped at once."""
+async def run_sources(
+    leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit, ranges: Sequence[str]
+) -> None:
+    """Keep a task for each source, until cancelled. One that is removed or added anew is stopped at once.
+
+    ``ranges`` are those of pods and Services.
+    """
     tasks: dict[str, _Task] = {}  # by the source's id
     running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
     turns = WeakValueDictionary[str, trio.Lock]()  # slow servers of one namespace take one place, not all
 
     async def follow(source: Source, task: _Task) -> None:
-        runner = _Runner(leadership, deps, source, read_commit)
+        runner = _Runner(leadership, deps, source, read_commit, ranges)
         with task.scope:
             while True:
                 async with turns.setdefault(source.namespace, trio.Lock()), running:
@@ -74,8 +78,16 @@ def _is_asked_for(source: Source | None) -> bool:
 class _Runner:
     """Runs one source, and writes its status."""
 
-    def __init__(self, leadership: TransactionProposer, deps: ApiDeps, source: Source, read_commit: ReadCommit) -> None:
+    def __init__(
+        self,
+        leadership: TransactionProposer,
+        deps: ApiDeps,
+        source: Source,
+        read_commit: ReadCommit,
+        ranges: Sequence[str],
+    ) -> None:
         self._leadership = leadership
+        self._ranges = ranges
         self._deps = deps
         self._source = source
         self._synchronizer = Synchronizer(deps, source, read_commit)
@@ -107,15 +119,17 @@ class _Runner:
             remedy = f"orchestr8 source add --help  # add {source.name} again with --replace"
         else:
             return await self._synchronizer.run(
-                source.status, lambda objects: self._save(lambda now: msgspec.structs.replace(now, objects=objects))
+                source.status,
+                cluster_guard(view, self._deps.masters.host_names(), self._ranges),
+                lambda objects: self._save(lambda now: msgspec.structs.replace(now, objects=objects)),
             )
         return msgspec.structs.replace(source.status, error=cause, remedy=remedy, stopped=True)
 
     def _has_lost_access(self, view: View) -> bool:
         owner = self._source.owner
-        if not owner.user.startswith(_ACCOUNT):
+        if not owner.user.startswith(record.ACCOUNT):
             return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
-        account = view.stored("ServiceAccount", *owner.user.removeprefix(_ACCOUNT).partition(":")[::2])
+        account = record.account_of(view, owner.user)
         return account is None or owner.uid not in ("", account.obj.metadata.uid)
 
     def _failed(self, failure: SourceFailure) -> SourceStatus:

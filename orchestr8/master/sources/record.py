@@ -11,6 +11,7 @@ import datetime as dt
 import re
 from collections.abc import Iterator
 from typing import Annotated
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -20,16 +21,21 @@ from orchestr8.api.config import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
+from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 TOPIC = Key("ConfigMap", "kube-system", "")
 PREFIX = "orchestr8-source."
+ACCOUNT = "system:serviceaccount:"
 _FIELD = "source.json"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
+_CAUSE_CHARS = 1_500
 _HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
 _USER = r"[A-Za-z0-9_][A-Za-z0-9._-]*@"
 _PATH = r"[A-Za-z0-9_~/.][A-Za-z0-9._~/+%@-]*"
 _URL = re.compile(rf"(?:https?://|ssh://(?:{_USER})?){_HOST}(?::[0-9]{{1,5}})?/{_PATH}|{_USER}{_HOST}:{_PATH}")
+_SCHEME, _SHORT_PATH = re.compile(r"\w+://"), re.compile(rf":{_PATH}$")
+_PORTS = {"http": 80, "https": 443, "ssh": 22}
 _BRANCH = re.compile(r"(?!.*(?:\.\.|//|/\.))\w[\w./+@#-]*(?<![./])")
 Text = Annotated[str, msgspec.Meta(max_length=512)]
 
@@ -39,7 +45,7 @@ class SourceFailure(Exception):
 
     def __init__(self, cause: str, remedy: str) -> None:
         super().__init__(cause)
-        self.cause = cause
+        self.cause = cause[:_CAUSE_CHARS]  # it may quote a repository, and is stored
         self.remedy = remedy
 
 
@@ -55,6 +61,14 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     @property
     def is_ssh(self) -> bool:
         return not self.url.startswith(("http://", "https://"))
+
+    @property
+    def server(self) -> tuple[str, int]:
+        """Return host and port. Raises ValueError."""
+        parts = urlsplit(self.url if _SCHEME.match(self.url) else "ssh://" + _SHORT_PATH.sub("", self.url))
+        if parts.port == 0:
+            raise ValueError("port 0")
+        return parts.hostname or "", parts.port or _PORTS[parts.scheme]
 
 
 class Owner(msgspec.Struct, frozen=True):
@@ -133,6 +147,10 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
         raise BadRequest("url: it names a user or a password, which others could read: put them into a Secret")
     if not _URL.fullmatch(spec.url):
         raise BadRequest(f"url {spec.url[:80]!r}: give https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH")
+    try:
+        _ = spec.server
+    except ValueError as error:
+        raise BadRequest(f"url {spec.url[:80]!r}: its host or port cannot be read") from error
     if spec.branch and not _BRANCH.fullmatch(spec.branch):
         raise BadRequest(f"branch {spec.branch[:80]!r}: give the name of a branch, such as main")
     parts = [part for part in spec.path.split("/") if part not in ("", ".")]
@@ -143,6 +161,12 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
     if spec.is_ssh and not spec.secret:
         raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
     return msgspec.structs.replace(spec, path="/".join(parts))
+
+
+def account_of(view: View, user: str) -> StoredObject | None:
+    """Return the service account that a user's name stands for, if any."""
+    namespace, _, name = user.removeprefix(ACCOUNT).partition(":")
+    return view.stored("ServiceAccount", namespace, name) if user.startswith(ACCOUNT) else None
 
 
 def key_of(namespace: str, name: str) -> Key:

@@ -78,7 +78,9 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
     if spec.secret:
         call.require(Attributes("get", resource="secrets", namespace=namespace, name=spec.secret))
     caller, token = call.identity, deps.names.uid().replace("-", "")
-    owner = Owner(caller.user, caller.groups, caller.uid, to_seconds(deps.clock.now()))
+    account = record.account_of(deps.store.view(), caller.user)  # --as names it without its uid
+    uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
+    owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()))
 
     def added(before: Source | None) -> Source:
         view = deps.store.view()

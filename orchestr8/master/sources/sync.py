@@ -21,6 +21,8 @@ from orchestr8.api.config import Secret
 from orchestr8.api.manifest_text import Manifest, ManifestError
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest
+from orchestr8.master.address_guard import Guard
+from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Identity
@@ -30,6 +32,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.git import Commit, ReadCommit
 from orchestr8.master.sources.record import AppliedObject, Drift, Source, SourceFailure, SourceStatus
 from orchestr8.store.command import Key
+from orchestr8.store.stored import StoredObject
 
 MARK = "orchestr8.io/source"
 _FIRST = ("Namespace", "CustomResourceDefinition")  # the others may need them
@@ -61,17 +64,19 @@ class Synchronizer:
         self._deps = deps
         self._source = source
         self._read_commit = read_commit
-        self._client = ObjectClient.acting_as(deps, Identity(owner.user, owner.groups, owner.uid))
+        self._owner = Identity(owner.user, owner.groups, owner.uid)
+        self._client = ObjectClient.acting_as(deps, self._owner)
         self._commit: Commit | None = None
         self._manifests: list[Manifest] | None = None
         self._digests: dict[Key, bytes] = {}  # of the objects as this commit has left them
 
-    async def run(self, status: SourceStatus, save_objects: SaveObjects) -> SourceStatus:
+    async def run(self, status: SourceStatus, guard: Guard, save_objects: SaveObjects) -> SourceStatus:
         """Return the status after one run. Raises SourceFailure for a commit that could not be read whole.
 
         ``save_objects`` stores their list before new ones are written, so that the next leader can prune them.
         """
-        commit = await self._read_commit(self._source.spec, await self._credentials(), self._commit)
+        limit = None if is_admin(self._owner, self._deps.store.view()) else guard
+        commit = await self._read_commit(self._source.spec, await self._credentials(), self._commit, limit)
         if commit is not self._commit or self._manifests is None:
             self._commit, self._manifests, self._digests = commit, None, {}
             size = sum(map(len, commit.files.values()))
@@ -81,9 +86,9 @@ class Synchronizer:
         drift = await self._apply_all(first, errors)
         others = await self._place_when_served([each for each in self._manifests if each.kind not in _FIRST], first)
         wanted = {each.name for each in (*first, *others)}
-        await save_objects(tuple(sorted({*status.objects, *wanted})))
+        kept = set(filter(self._stored, status.objects))  # else each refused commit would add to the list
+        await save_objects(tuple(sorted(kept | wanted)))
         drift += await self._apply_all(others, errors)
-        kept = set(status.objects)
         if not errors:
             kept = await self._prune(kept - wanted, {each.target.key for each in others}, errors)
         status = msgspec.structs.replace(status, objects=tuple(sorted(kept | wanted)), error="", remedy="")
@@ -191,18 +196,23 @@ class Synchronizer:
         changes = (f"{each.field.removeprefix('.')} set by {who}" for each, who in zip(causes, managers, strict=True))
         return ", ".join(changes)[:_ERROR_CHARS]
 
+    def _stored(self, name: AppliedObject) -> tuple[ResourceTarget, StoredObject] | None:
+        try:
+            target = self._client.target(name.api_version, name.kind, name.namespace, name.name)
+        except BadRequest:  # its kind has gone, and so has the object
+            return None
+        stored = self._deps.store.view().stored(*target.key)
+        return (target, stored) if stored is not None else None
+
     async def _prune(self, dropped: set[AppliedObject], wanted: set[Key], errors: list[str]) -> set[AppliedObject]:
         """Delete the objects that the commit no longer has, and return those that could not be deleted."""
         failed: set[AppliedObject] = set()
         for each in sorted(dropped):
-            try:
-                target = self._client.target(each.api_version, each.kind, each.namespace, each.name)
-            except BadRequest:  # its kind has gone, and so has the object
+            if (found := self._stored(each)) is None:
                 continue
-            stored = self._deps.store.view().stored(*target.key)
-            live = msgspec.json.decode(stored.json) if stored is not None else None
-            is_ours = live is not None and _mark(live) == self._source.full_name
-            if stored is None or not is_ours or each.kind in _NEVER_PRUNED or target.key in wanted:
+            target, stored = found
+            is_ours = _mark(msgspec.json.decode(stored.json)) == self._source.full_name
+            if not is_ours or each.kind in _NEVER_PRUNED or target.key in wanted:
                 continue
             options = {"propagationPolicy": "Background", "preconditions": {"uid": stored.obj.metadata.uid}}
             try:

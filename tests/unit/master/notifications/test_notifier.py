@@ -148,6 +148,27 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
         assert leader.outside.story("/all") == [["+pod default/a"], ["+secret default/own"], ["-secret default/own"]]
 
 
+async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_leader(autojump_clock, monkeypatch):
+    take = Outside.__call__
+
+    async def receive(outside, settings, *more):
+        if settings.address.path == "/odd":
+            raise KeyError("unforeseen")
+        if "slow" in settings.address.path:
+            await trio.sleep_forever()
+        await take(outside, settings, *more)
+
+    monkeypatch.setattr(Outside, "__call__", receive)
+    async with leading() as leader:
+        for name, namespace in (*((f"slow{n}", "default") for n in range(4)), ("own", "other"), ("odd", "other")):
+            await leader.add(name, namespace)
+        leader.problems = [None]
+        await trio.sleep(MINUTE)
+        await leader.having(1, "pod default/a")
+        await leader.having(5, "pod default/a", "pod other/b")
+        assert leader.outside.story("/own") == [["+pod other/b"], ["+secret other/odd"]]
+
+
 def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_record():
     alike = [problem(f"pod shop/p{number}") for number in range(50)]
     flood = [problem(f"pod n{number}/{'x' * 2000}") for number in range(1000)]

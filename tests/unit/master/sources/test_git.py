@@ -1,10 +1,12 @@
 """What is read of a repository, with real git on both sides, and what is refused before git sees it."""
 
 import random
+import socket
 import tempfile
 import threading
 
 import pytest
+import trio
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
@@ -25,7 +27,7 @@ def repository(tmp_path, monkeypatch):
 
 async def failure_of(repository, data=None, **spec):
     with pytest.raises(SourceFailure) as caught:
-        await git.read_commit(SourceSpec(url=repository.url, **spec), data or {}, None)
+        await git.read_commit(SourceSpec(url=repository.url, **spec), data or {}, None, None)
     return f"{caught.value.cause}. {caught.value.remedy}"
 
 
@@ -36,13 +38,13 @@ async def test_the_manifests_below_the_path_are_read_and_an_unmoved_branch_is_no
     repository.git("checkout", "-q", "-b", "next")
     repository.commit({"k8s/a.yaml": b"newer"})
     spec = SourceSpec(url=repository.url, branch="main", path="k8s")
-    read = await git.read_commit(spec, {}, None)
+    read = await git.read_commit(spec, {}, None, None)
     assert (read.id, read.subject, read.files) == (commit, "Open the shop", wanted)
     fetched, repository.requests = len(repository.requests), []
-    assert await git.read_commit(spec, {}, read) is read
+    assert await git.read_commit(spec, {}, read, None) is read
     assert len(repository.requests) < fetched
     for path, files in (("k8s/a.yaml", {"k8s/a.yaml": b"newer"}), ("*", {"*/e.yaml": b"star"}), ("--all", {})):
-        assert (await git.read_commit(SourceSpec(url=repository.url, path=path), {}, None)).files == files
+        assert (await git.read_commit(SourceSpec(url=repository.url, path=path), {}, None, None)).files == files
     assert "has no branch nope" in await failure_of(repository, branch="nope")
 
 
@@ -87,10 +89,40 @@ async def test_a_private_repository_needs_the_right_password_and_authority(tmp_p
     with git_server(tmp_path, tls=True) as repository:
         repository.login, commit = "ann:s3cret", repository.commit({"a.yaml": b"a"})
         secret = {"username": b"ann", "password": b"s3cret\n", "ca.crt": repository.authority_pem}
-        assert (await git.read_commit(SourceSpec(url=repository.url, secret="s"), secret, None)).id == commit
+        assert (await git.read_commit(SourceSpec(url=repository.url, secret="s"), secret, None, None)).id == commit
         assert "refuses access" in await failure_of(repository, secret | {"password": b"x"})
         assert "certificate" in await failure_of(repository, {"password": b"s3cret"})
         assert "Secret s has no password" in await failure_of(repository, {"token": b"x"}, secret="s")
+
+
+@pytest.fixture
+def only_we_know(monkeypatch):
+    """Resolve every name to 127.0.0.2. git and ssh would take localhost for 127.0.0.1, where nobody listens."""
+
+    async def getaddrinfo(host, port, **_):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.2", port))]
+
+    monkeypatch.setattr(trio.socket, "getaddrinfo", getaddrinfo)
+
+
+async def test_git_calls_the_address_that_was_checked_and_does_not_resolve_the_name_again(tmp_path, only_we_know):
+    with git_server(tmp_path, host="127.0.0.2") as repository:
+        commit, url = repository.commit({"a.yaml": b"a"}), repository.url.replace("127.0.0.2", "LocalHost")
+        assert (await git.read_commit(SourceSpec(url=url), {}, None, None)).id == commit
+
+
+async def test_ssh_calls_the_address_that_was_checked(nursery, only_we_know):
+    greetings = []
+
+    async def hear(stream):
+        greetings.append(await stream.receive_some(4))
+
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.2")
+    await nursery.start(trio.serve_listeners, hear, [listener])
+    spec = SourceSpec(url=f"ssh://git@localhost:{listener.socket.getsockname()[1]}/r", secret="s")
+    with pytest.raises(SourceFailure):
+        await git.read_commit(spec, {"ssh-privatekey": b"x", "known_hosts": b"x"}, None, None)
+    assert greetings == [b"SSH-"]
 
 
 async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
@@ -107,6 +139,7 @@ async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
             for each in ("ssh://-oProxyCommand=id/r", "-o@h:r", "git@h:-r", "https://h/r\n", "https://h/a b")
         ),
         *(("url", each) for each in ("https://ann:s3cret@h/r", "https://s3cret@h/r", "ssh://ann:s3cret@h/r")),
+        *(("url", each) for each in ("https://h:0/r", "https://h:65536/r", "https://[:]/r")),
         *(("branch", each) for each in ("-x", "a..b", "a:b", "*", "a b", "a\n")),
         *(("path", each) for each in ("../x", "a/../..", "a\0")),
         ("secret", "../x"),
@@ -118,6 +151,15 @@ def test_what_git_could_take_for_more_than_text_is_refused(field, text):
     assert "s3cret" not in caught.value.message
 
 
-@pytest.mark.parametrize("url", ["https://h:8443/a/b.git", "ssh://git@[::1]:22/~a/b", "git@h.example.com:a/b.git"])
-def test_usual_spellings_are_taken(url):
+@pytest.mark.parametrize(
+    ("url", "server"),
+    [
+        ("https://h:8443/a/b.git", ("h", 8443)),
+        ("ssh://git@[::1]:22/~a/b", ("::1", 22)),
+        ("git@h.example.com:a/b.git", ("h.example.com", 22)),
+        ("git@[::1]://a@b/c", ("::1", 22)),
+    ],
+)
+def test_usual_spellings_are_taken(url, server):
+    assert SourceSpec(url=url).server == server
     assert checked("shop", SourceSpec(url=url, branch="release/1.2", path="./k8s/", secret="s")).path == "k8s"

@@ -30,7 +30,11 @@ ANN, VIEWER = ClientCertificate("ann", ()), ClientCertificate("vera", ("orchestr
 class Leader:
     def __init__(self, api, repository, nursery):
         self.api, self.repository, self._nursery, self._term = api, repository, nursery, trio.CancelScope()
+        self.is_guarded = False  # the repository is on loopback
         object.__setattr__(api.deps, "routes", {"sources": route.answer, "wake": route.wake})
+
+    async def _read_commit(self, spec, secret, known, guard):
+        return await read_commit(spec, secret, known, guard if self.is_guarded else None)
 
     async def start(self):
         await self.api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
@@ -40,7 +44,7 @@ class Leader:
     def begin_term(self):
         async def lead(term):
             with term:
-                await run_sources(self.api.store, self.api.deps, read_commit)
+                await run_sources(self.api.store, self.api.deps, self._read_commit, ())
 
         self._term.cancel()
         self._term = trio.CancelScope()
@@ -194,6 +198,34 @@ async def test_a_source_has_the_rights_of_whoever_added_it_for_as_long_as_they_l
     assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
     api.deps.trust.use(api.deps.trust.authorities, {})  # revocations are forgotten after years
     assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
+
+
+async def test_only_an_administrators_source_calls_the_masters_own_host(leader):
+    leader.is_guarded, binding = True, role_binding("ann", "edit")
+    await leader.api.made("POST", collection_of(binding), binding)
+    assert "127.0.0.1 leads to a loopback" in (await leader.add(who=ANN)).error
+    assert not leader.repository.requests
+    assert not (await leader.add()).error and set(leader.maps()) == {"a", "b"}
+
+
+async def test_a_source_ends_with_its_service_account_even_if_another_gets_the_name(leader):
+    api, accounts = leader.api, "/api/v1/namespaces/default/serviceaccounts"
+    user, account = "system:serviceaccount:default:deployer", {"metadata": {"name": "deployer"}}
+    await api.made("POST", accounts, account)
+    await api.made("POST", collection_of(binding := role_binding(user, "edit")), binding)
+    assert not (await leader.add(impersonate_user=user)).error
+    await api.made("DELETE", f"{accounts}/deployer")
+    await api.made("POST", accounts, account)
+    assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
+    await api.made("DELETE", f"{accounts}/deployer")
+    assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
+
+
+async def test_refused_commits_do_not_add_to_the_list_of_objects(leader):
+    await leader.add()
+    for name in ("Bad", "Worse"):
+        status = await leader.sync({"b.yaml": config_map(name)})
+    assert status.error and [each.name for each in status.objects] == ["Worse", "a", "b"]
 
 
 async def test_a_webhook_needs_its_token_and_only_wakes_the_source(leader):

@@ -1,4 +1,4 @@
-"""Say which addresses a master must not call for a namespace. Pure.
+"""Keep a master from calling into the cluster for a user: for a notification, or for a git source.
 
 A master's request comes from inside: it would pass the hosts' firewalls and the network policies of other namespaces.
 """
@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import socket
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 import msgspec
+import trio
 
 from orchestr8.addresses import Address, Network, is_of_one_host, parse_address, parse_network
 from orchestr8.api.cluster.node import Node
@@ -17,10 +20,14 @@ from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.store.view import View
 
-OF_A_HOST = "an address of one of the cluster's hosts"
+_OF_A_HOST = "an address of one of the cluster's hosts"
 # "This network", and the metadata services of clouds that are not link-local.
 _SPECIAL = tuple(map(parse_network, ("0.0.0.0/8", "100.100.100.200/32", "fd00:ec2::254/128")))
 _NAT64 = parse_network("64:ff9b::/96")
+
+
+class AddressRefused(Exception):
+    """Raised for a host that must not be called. Its text says what the host's address is."""
 
 
 class Guard(msgspec.Struct, frozen=True):
@@ -35,7 +42,7 @@ class Guard(msgspec.Struct, frozen=True):
         if not is_of_one_host(address) or any(address in each for each in _SPECIAL):
             return "a loopback, link-local or other special address"
         if address in self.hosts:
-            return OF_A_HOST
+            return _OF_A_HOST
         return "an address of a pod or Service" if any(address in each for each in self.ranges) else ""
 
 
@@ -54,8 +61,28 @@ def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> 
     return Guard(frozenset(hosts), tuple(networks))
 
 
-def refusal_text(what: str) -> str:
-    return f"url: it leads to {what}, which only a channel of the whole cluster may call"
+async def resolve(host: str, port: int, guard: Guard | None) -> list[tuple[int, Any]]:
+    """Return family and socket address of each address of a host. Raises AddressRefused, OSError and ValueError.
+
+    Connect to one of these, never to the name: that may lead elsewhere the next time.
+    """
+    found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    if guard is not None:
+        for family, *_, place in found:
+            if what := guard.refusal(parse_address(str(place[0]).partition("%")[0])) or _own_address(family, place):
+                raise AddressRefused(what)
+    return [(family, place) for family, *_, place in found]
+
+
+def _own_address(family: int, place: Any) -> str:
+    """Return a refusal for an address of this host that the cluster does not know, such as that of a second link.
+
+    To connect a datagram socket sends nothing: the kernel only chooses the address that it would send from.
+    """
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect(place)
+        return _OF_A_HOST if probe.getsockname()[0] == probe.getpeername()[0] else ""
+    return ""
 
 
 def _of_services(view: View) -> Iterator[str]:
