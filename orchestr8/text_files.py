@@ -14,7 +14,7 @@ _STRAY_MARKS = re.compile(f"^{_MARK}+", re.MULTILINE)
 _SLIPS = (
     (re.compile(r"^```", re.MULTILINE), "``` is Markdown's mark around code: take these lines out"),
     (
-        re.compile(r"""^(?:[\s-]*["'\w./-]+\s*[:=])?[ \t-]*(?=[^\S\n\t ])""", re.MULTILINE),
+        re.compile(r"""^[ \t-]*+(?:["'\w./-]++[^\S\n]*+[:=][ \t-]*+)?(?=[^\S\n\t ])""", re.MULTILINE),
         "a space that only looks like one, as web pages have them: type it anew",
     ),
     (re.compile(r"^[^#=\n]*=\s*[\u2018-\u201f]", re.MULTILINE), "quotation marks as in a book: use straight ones"),

@@ -21,12 +21,13 @@ FILE_BYTES = 16 * 1024 * 1024
 SUFFIXES = (".yaml", ".yml", ".json")
 _DEPTH = 64
 _VALUES = 200_000
+# Masters read what any user sends: no pattern may go back over what it has passed.
 _SEPARATOR = re.compile(r"^---(?=\s)|^---\Z", re.MULTILINE)
-_NOTHING = re.compile(r"(?:[ \t]*(?:[%#].*)?\n)*[ \t]*(?:#.*)?")  # only comments and YAML directives
+_NOTHING = re.compile(r"(?:[ \t]*+(?:[%#].*+)?\n)*+[ \t]*+(?:#.*)?")  # only comments and YAML directives
 _BLANK = re.compile(r"\s*(?:\.\.\.(?:\s+|\Z))*")
-_DOCKERFILE = re.compile(r"(?:\s*#.*\n|\s*\n)*(?:ARG\s.*\n(?:\s*#.*\n|\s*\n)*)*FROM\s+\S+", re.IGNORECASE)
+_DOCKERFILE = re.compile(r"(?:\s*+(?:#|ARG\s).*+\n)*+\s*+FROM\s+\S", re.IGNORECASE)
 _PAGE = re.compile(r"\s*<(?:!doctype html|html|\?xml)\b", re.IGNORECASE)
-_NOMAD = re.compile(r'^\s*job\s+"[^"]*"\s*\{', re.MULTILINE)
+_NOMAD = re.compile(r'^[ \t]*+job\s++"[^"\n]*+"\s*+\{', re.MULTILINE)
 
 
 class ManifestError(Orchestr8Error):
@@ -120,22 +121,22 @@ def _objects(where: str, document: Any) -> Iterator[Manifest]:
 
 def _documents(text: str, source: str) -> Iterator[tuple[int, Any]]:
     """Yield each document's line and value. JSON objects may follow each other without a separator."""
-    start, line = 0, 1
+    start, line, repeated = 0, 1, yaml_values.Repetitions()
     for end in [*(match.start() for match in _SEPARATOR.finditer(text)), len(text)]:
         part = text[start:end]
         if not _NOTHING.fullmatch(part.removeprefix("---")):
-            yield from _values(part, source, line)
+            yield from _values(part, source, line, repeated)
         start, line = end, line + part.count("\n")
 
 
-def _values(part: str, source: str, line: int) -> Iterator[tuple[int, Any]]:
+def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
     """Yield the values of one part, read as JSON as far as it is JSON and as YAML from there on.
 
     YAML alone would not do: only in JSON do two escapes make one character.
     """
-    begin = 3 if part.startswith("---") else 0
+    begin, counted = 3 if part.startswith("---") else 0, 0
     while (begin := _BLANK.match(part, begin).end()) < len(part):  # type: ignore[union-attr]
-        current_line = line + part.count("\n", 0, begin)
+        line, counted = line + part.count("\n", counted, begin), begin
         try:
             if part[begin] != "{":
                 raise ValueError
@@ -144,15 +145,16 @@ def _values(part: str, source: str, line: int) -> Iterator[tuple[int, Any]]:
             if part.find("\\u", begin, end) >= 0:
                 json.dumps(value, ensure_ascii=False).encode()  # half a character could not be written again
         except (ValueError, RecursionError):
-            yield from _yaml(part[begin:], source, current_line)
+            yield from _yaml(part[begin:], source, line, repeated)
             return
-        yield current_line, value
+        yield line, value
         begin = end
 
 
-def _yaml(text: str, source: str, first_line: int) -> Iterator[tuple[int, Any]]:
+def _yaml(text: str, source: str, first_line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
     try:
-        for line, value in yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_object_of):
+        read = yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_object_of, repeated=repeated)
+        for line, value in read:
             yield first_line + line - 1, value
     except yaml_values.YamlError as error:
         raise ManifestError(f"{source}:{first_line + error.line - 1}", str(error)) from error

@@ -14,6 +14,7 @@ import math
 import re
 import struct
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Any
 
 import yaml
@@ -71,6 +72,7 @@ _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _FLOAT_WITHOUT_ZERO = re.compile(r"\.[0-9]+(_[0-9]+)*([eE][-+]?[0-9]+)?")
 _ONE_LINE = 1 << 30  # characters
 _INT64, _UINT64 = 2**63, 2**64
+_REPEATED_CHARS, _VALUE_CHARS = 16 * 1024 * 1024, 16  # a value counts as so many, beside its text
 Pairs = list[tuple[str, Any, int]]  # key, value, line
 
 
@@ -82,17 +84,31 @@ class YamlError(ValueError):
         self.line = line
 
 
+@dataclass(slots=True)
+class Repetitions:
+    """Counts what aliases have repeated in one file, however many documents it has."""
+
+    chars: int = 0
+
+
 def documents(
-    text: str, *, depth: int, values: int, aliases: bool = True, object_of: Callable[[Pairs], dict[str, Any]]
+    text: str,
+    *,
+    depth: int,
+    values: int,
+    aliases: bool = True,
+    object_of: Callable[[Pairs], dict[str, Any]],
+    repeated: Repetitions | None = None,
 ) -> Iterator[tuple[int, Any]]:
     """Yield each document of a text with its line. Raises YamlError.
 
     ``depth`` and ``values`` limit how deeply a document is nested and how many values it has, with aliases written out.
-    ``object_of`` makes an object of its pairs and decides about duplicate keys.
+    ``object_of`` makes an object of its pairs and decides about duplicate keys. ``repeated`` is shared by the parts of
+    a file that is read piece by piece.
     """
     try:
-        reader = _Reader(yaml.parse(text, Loader=yaml.CSafeLoader), depth, values, aliases, object_of)
-        yield from reader.documents()
+        events = yaml.parse(text, Loader=yaml.CSafeLoader)
+        yield from _Reader(events, depth, values, aliases, object_of, repeated or Repetitions()).documents()
     except yaml.MarkedYAMLError as error:
         raise YamlError(*explained(text, error, depth)) from error
     except yaml.reader.ReaderError as error:
@@ -168,12 +184,14 @@ class _Reader:
         values: int,
         aliases: bool,
         object_of: Callable[[Pairs], dict[str, Any]],
+        repeated: Repetitions,
     ) -> None:
         self._events = events
         self._depth, self._values, self._aliases = depth, values, aliases
         self._object_of = object_of
-        self._anchors: dict[str, tuple[Any, int]] = {}  # the value, and how many values it is
-        self._counted = 0
+        self._repeated = repeated
+        self._anchors: dict[str, tuple[Any, int, int]] = {}  # the value, and how many values and characters it is
+        self._counted = self._chars = 0
 
     def documents(self) -> Iterator[tuple[int, Any]]:
         for event in self._events:
@@ -186,10 +204,11 @@ class _Reader:
     def _value(self, event: Any, depth: int) -> Any:
         if isinstance(event, yaml.AliasEvent):
             return self._aliased(event)
-        before = self._counted
+        before, chars_before = self._counted, self._chars
         self._count(event, 1)
         if isinstance(event, yaml.ScalarEvent):
             value = _scalar(event)
+            self._chars += len(event.value)
         elif depth > self._depth:
             raise YamlError(_line(event), f"nested deeper than {self._depth} levels")
         elif isinstance(event, yaml.SequenceStartEvent):
@@ -199,12 +218,13 @@ class _Reader:
         else:
             value = self._mapping(depth)
         if event.anchor:
-            self._anchors[event.anchor] = value, self._counted - before
+            self._anchors[event.anchor] = value, self._counted - before, self._chars - chars_before
         return value
 
     def _mapping(self, depth: int) -> dict[str, Any]:
         pairs: Pairs = []
         brought: set[str] = set()  # by <<: a key that comes after it may say otherwise
+        valid_from: dict[str, int] = {}  # pairs of this name before this position were replaced
         while not isinstance(key := next(self._events), yaml.MappingEndEvent):
             merges = (
                 isinstance(key, yaml.ScalarEvent)
@@ -215,9 +235,14 @@ class _Reader:
             value = self._value(next(self._events), depth + 1)
             added = _merged(value, _line(key)) if merges else {name: value}
             if merges or name in brought:
-                pairs = [pair for pair in pairs if pair[0] not in added]
-            brought = brought | set(added) if merges else brought - {name}
+                valid_from |= dict.fromkeys(added, len(pairs))
+            if merges:
+                brought.update(added)
+            else:
+                brought.discard(name)
             pairs += [(each, item, _line(key)) for each, item in added.items()]
+        if valid_from:
+            pairs = [pair for at, pair in enumerate(pairs) if at >= valid_from.get(pair[0], 0)]
         return self._object_of(pairs)
 
     def _aliased(self, event: Any) -> Any:
@@ -227,8 +252,14 @@ class _Reader:
             raise YamlError(
                 _line(event), f"*{event.anchor}: nothing before it has this anchor, or an alias contains itself"
             )
-        value, count = self._anchors[event.anchor]
+        value, count, chars = self._anchors[event.anchor]
         self._count(event, count)
+        self._chars += chars
+        self._repeated.chars += chars + count * _VALUE_CHARS
+        if self._repeated.chars > _REPEATED_CHARS:
+            raise YamlError(
+                _line(event), f"more than {_REPEATED_CHARS >> 20} MiB is repeated: are its aliases a mistake?"
+            )
         return value
 
     def _count(self, event: Any, more: int) -> None:

@@ -153,6 +153,20 @@ def test_an_alias_bomb_is_refused_before_it_expands():
         parse(b"\n".join(rows), "bomb.yaml")
 
 
+@pytest.mark.parametrize("separator", [b"\n", b"\n---\n"])
+def test_aliases_repeat_no_long_text_without_bound_in_one_document_or_in_many(separator):
+    head = b"apiVersion: v1\nkind: A\nmetadata: {}\n" * (b"-" in separator)
+    parts = (head + b"a%d: &a %s\nb%d: [%s]" % (n, b"x" * 10_000, n, b"*a, " * 1_000) for n in range(2))
+    with pytest.raises(ManifestError, match="more than 16 MiB is repeated"):
+        parse(separator.join(parts), "long.yaml")
+
+
+@pytest.mark.parametrize("begin", [b"\n" * 300_000, b"\n" * 3_000 + b"-" * 300_000], ids=["blank", "dashes"])
+def test_a_mistake_behind_a_long_beginning_is_found_without_trying_every_way_to_read_that(begin):
+    with pytest.raises(ManifestError, match=r"^x\.yaml:"):
+        parse(begin + b"\n[", "x.yaml")
+
+
 @given(st.binary(max_size=200))
 def test_no_bytes_raise_anything_but_a_manifest_error(data):
     try:
