@@ -135,7 +135,7 @@ def _own_api_action(request: Request) -> _Action | None:
     """Return the action of a request below /orchestr8/v1 that names an object; None for lists: they have no secrets."""
     if not request.path.startswith(OWN_API):
         return None
-    match request.path.removeprefix(OWN_API).split("/"):
+    match request.path.removeprefix(OWN_API).rstrip("/").split("/"):
         case ["volumes", namespace, claim, verb]:
             return _Action(verb, "volumes", namespace, claim)
         case ["history", "object" | "revert" as verb] if verb == "object" or request.method == "POST":

@@ -71,7 +71,10 @@ def right_to(verb: str, names: KindNames, key: Key) -> Attributes:
 
 
 class Reader:
-    """Tell which entries one user may see. Rules that name single objects count for ``subject`` only."""
+    """Tell which entries one user may see. Any object but ``subject`` needs the right to list as well.
+
+    That right is what tells names, and rules that name single objects thus count for ``subject`` only.
+    """
 
     def __init__(self, may: Callable[[Attributes], bool], view: View, revisions: Ledger, subject: Key | None) -> None:
         self._may = may
@@ -89,9 +92,13 @@ class Reader:
         question = key.kind, namespace, key.name if key == self._subject else "", entry.is_event
         if question not in self._allowed:
             names = names or names_of(key.kind, self._view)
-            wanted = Attributes("get", names.group, names.plural, namespace=namespace, name=question[2])
-            events = Attributes("list", "", "events", namespace=namespace if key.namespace else "default")
-            self._allowed[question] = self._may(wanted) and (not entry.is_event or self._may(events))
+            verbs = ("get",) if key == self._subject or key.kind == "Namespace" else ("get", "list")
+            wanted = [
+                Attributes(verb, names.group, names.plural, namespace=namespace, name=question[2]) for verb in verbs
+            ]
+            if entry.is_event:
+                wanted.append(Attributes("list", "", "events", namespace=namespace if key.namespace else "default"))
+            self._allowed[question] = all(map(self._may, wanted))
         return self._allowed[question]
 
     def _is_of_earlier_namespace(self, entry: Entry, name: str) -> bool:

@@ -14,6 +14,7 @@ from orchestr8 import limits
 from orchestr8.store.command import Key
 
 CREATED, UPDATED, DELETED = "Created", "Updated", "Deleted"
+_NEARLY = 0.9
 _ENTRY_BYTES = 100  # what an entry takes in the file, about, beside its texts
 
 
@@ -63,7 +64,10 @@ NOTE_BOUNDS = Bounds(limits.NOTES_KEPT, limits.NOTES_BYTES, limits.NOTES_PER_OBJ
 
 
 class Ledger:
-    """Keep at most one entry for each revision; the oldest make room for new ones."""
+    """Keep at most one entry for each revision; the oldest make room for new ones.
+
+    A namespace that has half of a full ledger gives up its own, so that it cannot push out all others.
+    """
 
     def __init__(self, bounds: Bounds) -> None:
         self.size_bytes = 0
@@ -72,6 +76,8 @@ class Ledger:
         self._by_key: dict[Key, list[Entry]] = {}
         self._bytes_by_key: Counter[Key] = Counter()
         self._owned: dict[Key, Counter[Key]] = {}
+        self._by_namespace: dict[str, OrderedDict[int, Entry]] = {}
+        self._bytes_by_namespace: Counter[str] = Counter()
 
     def __iter__(self) -> Iterator[Entry]:
         return iter(self._entries.values())
@@ -86,7 +92,12 @@ class Ledger:
     def is_full(self) -> bool:
         """Return whether entries may have gone for lack of room rather than by age."""
         bounds = self._bounds
-        return len(self._entries) >= 0.9 * bounds.entries or self.size_bytes >= 0.9 * bounds.size_bytes
+        return len(self._entries) >= _NEARLY * bounds.entries or self.size_bytes >= _NEARLY * bounds.size_bytes
+
+    @property
+    def complete_since(self) -> dt.datetime:
+        """Return the time since which a full ledger has lost nothing for lack of room."""
+        return max(self._next_to_go(each, _NEARLY / 2).time for each in self._by_namespace)
 
     def of(self, key: Key) -> Sequence[Entry]:
         """Return the entries of one object, oldest first."""
@@ -106,13 +117,15 @@ class Ledger:
         own = self._by_key.setdefault(key, [])
         own.append(entry)
         self._bytes_by_key[key] += entry.size_bytes
+        self._by_namespace.setdefault(key.namespace, OrderedDict())[entry.revision] = entry
+        self._bytes_by_namespace[key.namespace] += entry.size_bytes
         self.size_bytes += entry.size_bytes
         if entry.owner is not None:
             self._owned.setdefault(entry.owner, Counter())[key] += 1
         while len(own) > bounds.entries_per_object or self._bytes_by_key[key] > bounds.bytes_per_object:
             self._remove(own[0])
         while len(self._entries) > bounds.entries or self.size_bytes > bounds.size_bytes:
-            self._remove(next(iter(self)))
+            self._remove(self._next_to_go(key.namespace, 0.5))
 
     def merge(self, entries: Iterable[Entry]) -> None:
         """Add entries of any age; those that are here already stay as they are."""
@@ -130,12 +143,21 @@ class Ledger:
             self._remove(entry)
         return bool(expired)
 
+    def _next_to_go(self, namespace: str, share: float) -> Entry:
+        own, bounds = self._by_namespace.get(namespace) or OrderedDict[int, Entry](), self._bounds
+        has_most = len(own) > share * bounds.entries or self._bytes_by_namespace[namespace] > share * bounds.size_bytes
+        return next(iter(own.values() if has_most else self))
+
     def _remove(self, entry: Entry) -> None:
         key = entry.key
         del self._entries[entry.revision]
         self._by_key[key].remove(entry)
         self._bytes_by_key[key] -= entry.size_bytes
         self.size_bytes -= entry.size_bytes
+        del self._by_namespace[key.namespace][entry.revision]
+        self._bytes_by_namespace[key.namespace] -= entry.size_bytes
+        if not self._by_namespace[key.namespace]:
+            del self._by_namespace[key.namespace], self._bytes_by_namespace[key.namespace]
         if not self._by_key[key]:
             del self._by_key[key], self._bytes_by_key[key]
         if entry.owner is not None:

@@ -124,7 +124,7 @@ class _Question:
         for entry in found[:limit]:
             names = names_of(entry.key.kind, view)
             rows.append((entry, names, timeline.deleted_with(entry, history.revisions, names.resource)))
-        cut = [next(iter(ledger)).time for ledger in (history.revisions, history.notes) if ledger.is_full]
+        cut = [ledger.complete_since for ledger in (history.revisions, history.notes) if ledger.is_full]
         size_bytes = sum(entry.size_bytes for entry, _, _ in rows)
         return {
             "revision": history.revision,

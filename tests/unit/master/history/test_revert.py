@@ -133,9 +133,19 @@ async def test_history_needs_the_right_to_get_and_differences_hide_a_secrets_val
     api.deps = dataclasses.replace(api.deps, audit=SimpleNamespace(record=recorded.append))
     api.serve()
     assert (await api.read("object", subject, revision=revision))["data"] == secret(b"second")["data"]
+    await api.read("object/", subject, revision=revision)
     assert [(each.user, each.verb, each.resource, each.name) for each in recorded] == [
         ("ann", "get", "secrets/history", "key")
-    ]
+    ] * 2
+
+
+async def test_a_timeline_tells_no_names_to_one_who_may_get_but_not_list(api):
+    role = {"metadata": {"name": "getter"}, "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]}
+    await api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
+    await api.grant("bob", "getter", "default")
+    await api.made("POST", "/api/v1/namespaces/default/secrets", secret(b"first"))
+    assert await api.lines("timeline", "secrets/default/key", fields=["name"], who=BOB) == [("key",)]
+    assert await api.lines("timeline", fields=["name"], who=BOB) == []
 
 
 async def test_a_viewer_sees_the_plan_and_cannot_carry_it_out(api):

@@ -145,3 +145,13 @@ def test_a_ledger_keeps_its_bounds_and_a_busy_object_pushes_out_only_itself():
     halves.merge(kept)
     assert list(halves) == kept
     assert ledger.expire(1_000) and (list(ledger), ledger.size_bytes, ledger.owned_by(owner)) == ([], 0, ())
+
+
+def test_a_busy_namespace_leaves_half_of_the_history_to_the_others():
+    ledger = Ledger(Bounds(entries=10, size_bytes=9_000, entries_per_object=5, bytes_per_object=1_500))
+    for revision in range(100):
+        ledger.add(
+            Entry(revision, 1_000 * revision, Key("Pod", "calm" if revision < 8 else "busy", str(revision)), "Placed")
+        )
+    assert [each.revision for each in ledger] == [3, 4, 5, 6, 7, 95, 96, 97, 98, 99]
+    assert ledger.complete_since.timestamp() == 95
