@@ -162,6 +162,7 @@ USAGE_HISTORY_POINTS = 200_000  # of all nodes or pods in one answer: some 4 MB
 # -- logs of many pods, and of deleted ones ---------------------------------------------------------------
 LOG_PODS = 500  # that match when a merged log begins; above: refused
 LOG_WORKER_STREAMS = 128  # of all merged logs at one master, so that exec finds a stream on every connection
+LOG_STREAMS_PER_FREE = 3  # a user may have so many for each that is still free: the first 96, the next 24
 LOG_MERGE_BYTES = 128 * KIB  # of lines that wait to be merged, for each container or node; and of one message
 LOG_LINE_BYTES = 1 * MIB  # a longer line is passed on in parts
 DELETED_LOG_BYTES = 1 * MIB  # the end of the logs of all containers of a deleted pod
@@ -186,6 +187,7 @@ LOGIN_LINK_SECONDS = 15 * 60
 LOGIN_LINKS = 2_000  # unspent ones at one master; beyond either limit the oldest ends
 LOGIN_LINKS_PER_USER = 50
 LOGOUTS_KEPT = 5_000  # of the last SESSION_IDLE_SECONDS; they are one object
+LOGOUTS_PER_USER = 200
 LIVE_WATCHES = 60  # different lists that all tabs of one browser follow
 LIVE_SECONDS = 300  # then the browser opens its stream again, which it cannot with an expired credential
 
@@ -194,7 +196,7 @@ WHATIF_SECONDS = 20  # then the answer says how far the copy came
 WHATIF_WRITES = 30_000  # to the copy, whose memory they take; a new pod needs three
 WHATIF_OBJECTS = 1_000  # in one question
 WHATIF_PODS_SHOWN = 2_000
-WHATIF_AT_ONCE = 2  # copies on one master; further questions wait
+WHATIF_AT_ONCE = 2  # copies on one master; further questions wait, and so does a user's second
 WHATIF_PER_USER = 3  # under way or waiting; above: 429
 SOURCES = 100
 SOURCES_PER_NAMESPACE = 20

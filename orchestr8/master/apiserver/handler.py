@@ -23,7 +23,13 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
-from orchestr8.master.apiserver.authentication import authenticate, impersonate, is_dashboard_path, is_from_browser
+from orchestr8.master.apiserver.authentication import (
+    ANONYMOUS,
+    authenticate,
+    impersonate,
+    is_dashboard_path,
+    is_from_browser,
+)
 from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
@@ -133,8 +139,7 @@ class ApiHandler:
             response = error_response(self._internal_error(request, error))
         if request.headers.get("user-agent", "").startswith(_OUR_CLIENT):
             response = with_headers(response, ((_MASTERS_HEADER, self._deps.masters.fingerprint()),))
-        # Anybody may ask below /ui, and could so push the records of others out of the log.
-        if self._deps.audit is not None and is_recorded(request, target) and not is_dashboard_path(request.path):
+        if self._deps.audit is not None and is_recorded(request, target):
             response = await self._with_audit_record(self._deps.audit, request, target, response)
         self._paths.metrics.requests.count(
             request, target, getattr(response, "status", 101), trio.current_time() - began
@@ -145,9 +150,12 @@ class ApiHandler:
         """Check open streams again and again, until cancelled."""
         await self._reauthorizer.run(self._deps.trust.wait_changed)
 
-    def check_before_body(self, request: Request) -> None:
-        """Raise Unauthenticated when the body of ``request``, which has not been read yet, is not worth reading."""
-        authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
+    def check_before_body(self, request: Request) -> bool:
+        """Raise Unauthenticated when the body of ``request``, which has not been read yet, is not worth reading.
+
+        Return whether to drop it: no path that is open to strangers needs one, and theirs would take users' room.
+        """
+        return authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust).user == ANONYMOUS
 
     async def _path(self, request: Request) -> AnyResponse:
         if self._deps.dashboard_fn is not None and is_dashboard_path(request.path):
@@ -280,6 +288,8 @@ class ApiHandler:
                 ).user
             except Unauthenticated:
                 return response
+        if authenticated_user == ANONYMOUS:  # else anybody could push the records of others out of the log
+            return response
         deps, id_ = self._deps, self._deps.names.uid()
         now, revision, dry_run = deps.clock.now(), deps.store.revision, await is_dry_run(request)
         audit.record(

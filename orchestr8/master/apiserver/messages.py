@@ -229,4 +229,4 @@ class SocketResponse(msgspec.Struct, frozen=True):
 
 AnyResponse = Response | StreamResponse | RelayedResponse | SocketResponse
 Handler = Callable[[Request], Awaitable[AnyResponse]]
-BeforeBodyCheck = Callable[[Request], None]
+BeforeBodyCheck = Callable[[Request], bool]  # True: the body is read and dropped

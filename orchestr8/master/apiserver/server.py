@@ -67,7 +67,7 @@ async def serve_http(
 ) -> None:
     """Serve until ``stopping`` is set and all current requests are answered. Reports (address, port) once it listens.
 
-    ``check_before_body`` raises for a request whose body, which has not been read yet, is not worth reading.
+    ``gate`` raises for a request whose body is not worth reading, and returns True for one that is to be dropped.
     """
     tls.set_alpn_protocols(["http/1.1"])
     server = HttpServer(handler, gate, stopping)

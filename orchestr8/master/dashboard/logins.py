@@ -30,7 +30,7 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update
 from orchestr8.store.view import View
 
-LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # by the login's id: when the entry may go
+LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # by the login's id: when it may go, and whose it is
 
 
 class Login(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -80,14 +80,19 @@ def identity_of(login: Login, trust: Trust, view: View, now: dt.datetime) -> Ide
     return service_accounts.identity_of(login.token, view, now)
 
 
-def plan_logout(login: Login, view: View, now: dt.datetime) -> Plan:
+def plan_logout(login: Login, user: str, view: View, now: dt.datetime) -> Plan:
     """Plan to remember the logout for as long as a cookie or link of the login could last. Raises LimitExceeded."""
     stored, seconds = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name), now.timestamp()
     entries = stored.data.items() if stored is not None else ()
-    kept = {id_: until for id_, until in entries if until.isdecimal() and float(until) > seconds}
+    kept = {
+        id_: text for id_, text in entries if (until := text.partition(" ")[0]).isdecimal() and float(until) > seconds
+    }
+    whose = f" {_digest(user)[:12]}"
+    if sum(text.endswith(whose) for text in kept.values()) >= limits.LOGOUTS_PER_USER:
+        raise LimitExceeded(f"the cluster remembers {limits.LOGOUTS_PER_USER} logouts of this user already")
     if len(kept) >= limits.LOGOUTS_KEPT:
         raise LimitExceeded(f"the cluster remembers {limits.LOGOUTS_KEPT} logouts already")
-    kept[login.id] = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}"
+    kept[login.id] = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}{whose}"
     if stored is None:
         return Plan(
             (Create(ConfigMap(metadata=ObjectMeta(namespace=LOGOUTS.namespace, name=LOGOUTS.name), data=kept)),)

@@ -102,7 +102,7 @@ class Sessions:
             case "GET", [] if halves is not None:
                 return self._session(request, login, halves[0])
             case "DELETE", [] if halves is not None:
-                await self._log_out(login)
+                await self._log_out(login, call.identity.user)
                 return Response(body=b"{}", headers=(_cookie(request, "", 0),))
             case "POST", ["link"]:
                 return _json({"code": self._links.add(self._secret(), login, call.identity.user, self._now())})
@@ -136,13 +136,14 @@ class Sessions:
         about = {"key": key, "user": identity.user, "time": now, **_namespaces(identity, self._deps.store.view())}
         return _json(about, _cookie(request, cookie, int(session.expires - now.timestamp())))
 
-    async def _log_out(self, login: Login) -> None:
+    async def _log_out(self, login: Login, user: str) -> None:
         deps = self._deps
         for _ in range(_LOGOUT_TRIES):
             await deps.store.read_barrier()
             view, now = deps.store.view(), self._now()
             with suppress(Conflict):
-                for txn in transactions(view, logins.LOGOUTS, logins.plan_logout(login, view, now), now, deps.names):
+                plan = logins.plan_logout(login, user, view, now)
+                for txn in transactions(view, logins.LOGOUTS, plan, now, deps.names):
                     await deps.store.propose(txn)
                 return
         raise Conflict("many log out at once: try again")

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import json
 import math
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api import selectors
 from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
@@ -74,6 +76,29 @@ class _Node:
     positions: dict[str, float] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class StreamShare:
+    """Bounds one user's streams to workers. ``open`` counts those of all users of a master."""
+
+    user: str
+    open: Counter[str]
+
+    @contextmanager
+    def one(self, node: str) -> Iterator[None]:
+        """Count a stream for the length of the block. Raises TooManyRequests."""
+        own, free = self.open[self.user], limits.LOG_WORKER_STREAMS - self.open.total()
+        if own >= limits.LOG_STREAMS_PER_FREE * free:
+            whose = f"{self.user} has too many logs open" if own else "too many logs are open"
+            raise TooManyRequests(f"node {node} is not read, since {whose} at this master")
+        self.open[self.user] += 1
+        try:
+            yield
+        finally:
+            self.open[self.user] -= 1
+            if not self.open[self.user]:
+                del self.open[self.user]
+
+
 class FanOut:
     """Serves one reader. With ``stays`` following never ends by itself."""
 
@@ -82,7 +107,7 @@ class FanOut:
         deps: ApiDeps,
         search: LogSearch,
         workload: StoredObject | None,
-        worker_streams: trio.CapacityLimiter,
+        worker_streams: StreamShare,
         *,
         stays: bool,
     ) -> None:
@@ -158,16 +183,15 @@ class FanOut:
     async def _read_node(self, name: str, search: LogSearch, wanted_until: trio.Event, source: MergeSource) -> None:
         node = self._nodes[name]
         try:
-            if not self._worker_streams.available_tokens:
-                raise TooManyRequests(f"node {name} is not read, since too many logs are open at this master")
             asking = ask_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
-            async with self._worker_streams, asking as answer:
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_close_half, answer.stream, wanted_until)
-                    error = await self._take_messages(name, answer, source)
-                    nursery.cancel_scope.cancel()
-                if error is not None:
-                    raise error
+            with self._worker_streams.one(name):
+                async with asking as answer:
+                    async with trio.open_nursery() as nursery:
+                        nursery.start_soon(_close_half, answer.stream, wanted_until)
+                        error = await self._take_messages(name, answer, source)
+                        nursery.cancel_scope.cancel()
+                    if error is not None:
+                        raise error
         except Orchestr8Error as failure:
             self._merger.caught_up(source)
             node.retry_at = trio.current_time() + _RETRY_SECONDS

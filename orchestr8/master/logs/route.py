@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import datetime as dt
 import math
+from collections import Counter
 from contextlib import suppress
 
 import msgspec
-import trio
 
 from orchestr8 import limits
 from orchestr8.api import kinds, selectors
@@ -31,7 +31,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
-from orchestr8.master.logs.fan_out import FanOut, chosen_pods
+from orchestr8.master.logs.fan_out import FanOut, StreamShare, chosen_pods
 from orchestr8.store.stored import StoredObject
 
 JSON_LINES = "application/jsonl"
@@ -44,7 +44,7 @@ class LogsRoute:
     """Answers the route, and bounds the streams to workers that all its readers have open together."""
 
     def __init__(self) -> None:
-        self._worker_streams = trio.CapacityLimiter(limits.LOG_WORKER_STREAMS)
+        self._worker_streams = Counter[str]()
 
     async def answer(self, deps: ApiDeps, call: Call) -> AnyResponse:
         request, query = call.request, call.request.query
@@ -69,7 +69,8 @@ class LogsRoute:
             raise LimitExceeded(f"{count} pods match, at most {limits.LOG_PODS} are read at once: narrow the selector")
         if search.tail_lines is None and (shared := query.number("tailShared")) is not None:
             search = msgspec.structs.replace(search, tail_lines=_share(shared, count, search))
-        fan_out = FanOut(deps, search, workload, self._worker_streams, stays=query.flag("stay"))
+        share = StreamShare(call.identity.user, self._worker_streams)
+        fan_out = FanOut(deps, search, workload, share, stays=query.flag("stay"))
         if request.upgrade:
             protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
             return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -37,6 +38,7 @@ class WhatIf:
         self._cluster_cidr = cluster_cidr
         self._copies = trio.Semaphore(limits.WHATIF_AT_ONCE)
         self._asking = Counter[str]()
+        self._turns = WeakValueDictionary[str, trio.Lock]()  # one user's questions take one copy, not all
 
     async def answer(self, deps: ApiDeps, call: Call) -> Response:
         """Raises BadRequest, Forbidden, NotFound, TooManyRequests and Unavailable."""
@@ -50,7 +52,7 @@ class WhatIf:
         try:
             await deps.store.read_barrier()
             suppose = await _checked(deps, call, question)
-            async with self._copies:
+            async with self._turns.setdefault(user, trio.Lock()), self._copies:
                 trial, findings = Trial(deps, self._cluster_cidr), TrialFindings()
                 with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TooMuchWork):
                     await trial.begin()

@@ -189,10 +189,11 @@ class HttpConnection:
         self._request_head = head
         method, target = head.method.decode("ascii"), head.target.decode("ascii")
         request = build_request(method, target, parse_headers(head), b"", self._certificate, self._remote)
+        drops_body = False
         if has_body(head):
-            self._server.check_before_body(request)
+            drops_body = self._server.check_before_body(request)
             self._accepted(request)
-        return msgspec.structs.replace(request, body=await self._read_body(head, reserve))
+        return msgspec.structs.replace(request, body=await self._read_body(head, None if drops_body else reserve))
 
     def _accepted(self, request: Request) -> None:
         """Count the client as authenticated, unless its request got in without credentials, as health checks do."""
@@ -200,19 +201,22 @@ class HttpConnection:
             self._on_authenticated()
             self._on_authenticated = None
 
-    async def _read_body(self, head: h11.Request, reserve: Taker) -> bytes:
+    async def _read_body(self, head: h11.Request, reserve: Taker | None) -> bytes:
+        """Return the body. Without ``reserve`` nothing of it is kept."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
         if int(length) > limits.HTTP_BODY_BYTES:
             raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
         if self._http.they_are_waiting_for_100_continue:
             go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
             await self._client.send(self._http.send(go_on))
-        body = bytearray()
+        body, size_bytes = bytearray(), 0
         deadline = trio.current_time() + limits.HTTP_BODY_SECONDS
         while isinstance(event := await self._next_event(deadline), h11.Data):
-            reserve(len(event.data))
-            body += event.data
-            if len(body) > limits.HTTP_BODY_BYTES:
+            size_bytes += len(event.data)
+            if reserve is not None:
+                reserve(len(event.data))
+                body += event.data
+            if size_bytes > limits.HTTP_BODY_BYTES:
                 raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
         if not isinstance(event, h11.EndOfMessage):
             raise ClientGone

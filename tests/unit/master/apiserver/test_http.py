@@ -18,6 +18,7 @@ from orchestr8 import limits
 from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.server import HttpServer
+from tests.unit.master.apiserver.local_api import Api
 
 LONG_BODY = bytes(range(256)) * 1_000
 
@@ -353,6 +354,16 @@ async def test_the_bodies_of_all_clients_together_are_bounded(
         await holder.read()
         async with connected(server) as later:
             assert (await later.ask("POST", "/", b"x" * 100_000))[0] == 200
+
+
+async def test_a_strangers_body_takes_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "HTTP_BODIES_BYTES", 50_000)
+    server = Server()
+    server.http.check_before_body = Api().handler.check_before_body
+    async with connected(server) as client:
+        status, answer = await client.ask("POST", "/orchestr8/v1/wake/a/b", b"x" * 100_000)
+        assert (status, json.loads(answer)["size"]) == (200, 0)
+        assert json.loads((await client.ask("POST", "/", b"xy", authorization="Bearer secret"))[1])["size"] == 2
 
 
 @given(st.lists(st.binary(max_size=200), max_size=6))

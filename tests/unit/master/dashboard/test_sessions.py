@@ -141,6 +141,13 @@ async def test_a_logout_ends_the_login_on_every_master_and_is_forgotten_later(au
     assert len((await m1.made("GET", "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"))["data"]) == 1
 
 
+async def test_one_user_cannot_use_up_the_logouts_of_others(monkeypatch):
+    monkeypatch.setattr(limits, "LOGOUTS_PER_USER", 1)
+    m1, _ = masters()
+    browsers = [await log_in(m1, who=who) for who in (certificate("jo"), certificate("jo"), ROOT)]
+    assert [(await m1.call("DELETE", SESSION, **each.how)).status == 200 for each in browsers] == [True, False, True]
+
+
 async def test_the_namespaces_are_those_of_the_users_bindings():
     m1, _ = masters()
     await let_edit(m1, "jo", "other")
@@ -157,6 +164,7 @@ async def test_the_audit_log_has_who_asked_for_a_link_and_nothing_of_strangers()
     m1, _ = masters(audit=SimpleNamespace(record=entries.append))
     code = await new_code(m1)
     await open_link(m1, "wrong")
+    await m1.call("POST", "/orchestr8/v1/wake/default/shop", who=None)
     assert [each.user for each in entries] == ["root"] and code not in repr(entries)
 
 

@@ -183,6 +183,18 @@ async def test_the_rights_are_those_of_pods_log(autojump_clock):
             assert (await s.api.call("GET", path, who=who)).status == status, (who, path)
 
 
+async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatch):
+    monkeypatch.setattr(limits, "LOG_WORKER_STREAMS", 4)
+    async with site("w1") as s:
+        await s.start("a", "w1", "echo a; serve")
+        readers = [await s.follow("pod=a") for _ in range(4)]
+        assert [each.texts for each in readers] == [["a"]] * 3 + [[]]
+        assert "kubernetes-admin has too many logs open" in str(readers[-1].events)
+        assert (await s.read("pod=a", who=s.user("other", rule("pods/log", "get")))).texts == ["a"]
+        readers[0].scope.cancel()
+        await until(lambda: readers[-1].texts)
+
+
 async def test_bad_input_is_refused_with_the_name_of_the_parameter(autojump_clock):
     async with site("w1") as s:
         for query, words in {

@@ -7,6 +7,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api import yaml_values
+from orchestr8.master.whatif.trial import Trial
 from tests.unit.master.apiserver import samples
 from tests.unit.master.apiserver.object_paths import role_binding
 from tests.unit.master.whatif.conftest import ANN, VIEWER, WHATIF
@@ -240,3 +241,27 @@ async def test_too_much_work_ends_with_a_part_of_the_answer_and_others_run_meanw
     await live.rest(1)
     assert [each.status for each in answers] == [429] + [200] * limits.WHATIF_PER_USER
     assert not answers[-1].value["complete"] and "Ask for less" in answers[-1].value["notes"][0]
+
+
+async def test_a_slow_question_ends_in_time_with_a_part_of_the_answer_and_holds_up_no_other_user(
+    live, autojump_clock, monkeypatch, nursery
+):
+    live.add_nodes("w1")
+    await live.create(workload(replicas=0, cpu="0"))
+    propose, answers = Trial.propose, []
+
+    async def slowly(trial, txn):
+        await trio.sleep(2)
+        return await propose(trial, txn)
+
+    async def ask(replicas, who=None):
+        answers.append(await live.whatif("add", who, replicas=replicas, name="web"))
+
+    monkeypatch.setattr(Trial, "propose", slowly)
+    for _ in range(2):
+        nursery.start_soon(ask, 30)
+    await live.rest(1)
+    assert (await live.whatif("apply", VIEWER, objects=[samples.config_map("a")]))["complete"] and not answers
+    await live.rest(limits.WHATIF_SECONDS)
+    (answer,) = answers
+    assert not answer["complete"] and answer["harmful"] and answer["pods"] and "Ask for less" in answer["notes"][0]
