@@ -18,7 +18,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
-from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError, Response
 from orchestr8.master.apiserver.own_routes import Call
@@ -174,7 +174,7 @@ class AuditSearch:
             try:
                 async with self._others.open_stream(master, _SEARCH, msgspec.to_builtins(wanted)) as stream:
                     return msgspec.json.decode(await stream.receive(), type=Findings)
-            except NotFound:
+            except Forbidden:  # how a peer refuses a method that it has never heard of
                 return Findings(problem="it runs an older version, which cannot be asked: read audit/audit.log there")
             except Orchestr8Error:
                 pass  # it is down or cut off

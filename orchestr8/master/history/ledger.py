@@ -44,7 +44,8 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def size_bytes(self) -> int:
-        return _ENTRY_BYTES + len(self.message) + len(self.before) + len(self.after)
+        texts = *self.key, self.reason, self.author, self.message, self.node, self.before, self.after
+        return _ENTRY_BYTES + sum(map(len, texts))
 
 
 @dataclass(frozen=True, slots=True)

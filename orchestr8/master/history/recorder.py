@@ -15,7 +15,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.clock import Clock
-from orchestr8.errors import CorruptState, Expired, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
 from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, oldest_kept_millis
@@ -241,8 +241,8 @@ class History:
         try:
             async with others.open_stream(master, _FETCH, msgspec.to_builtins(_FetchParams(after, until))) as stream:
                 batches = [decoded(payload) async for payload in stream]
-        except NotFound:
-            return False  # it runs an older version
+        except Forbidden:
+            return False  # it runs an older version, which has never heard of the method
         revisions = [entry for batch in batches for entry in batch.revisions]
         notes = [entry for batch in batches for entry in batch.notes]
         if revisions or notes:

@@ -5,7 +5,7 @@ from urllib.parse import urlencode
 import msgspec
 import pytest
 
-from orchestr8.errors import NotFound, Unavailable
+from orchestr8.errors import Unavailable
 from orchestr8.master.audit_log import AuditEntry, RotatingFile
 from orchestr8.master.audit_search import AuditFilter, AuditSearch, search
 from orchestr8.master.protocols import OtherMasters
@@ -58,8 +58,9 @@ async def ask(tmp_path):
 
     @asynccontextmanager
     async def open_stream(master, method, params):
-        if master in ("down", "old"):
-            raise Unavailable("no link") if master == "down" else NotFound("no such method")
+        if master == "down":
+            raise Unavailable("no link")
+        method = f"{method}.of_tomorrow" if master == "old" else method
         other = AuditSearch(master, "journal" if master == "quiet" else "file", tmp_path / master, None)
         async with pair(other.service(), asker=MASTER) as (connection, _), connection.stream(method, params) as stream:
             yield stream

@@ -5,7 +5,7 @@ import pytest
 import trio
 import trio.testing
 
-from orchestr8.errors import NotFound, Unavailable
+from orchestr8.errors import Unavailable
 from orchestr8.master.history.recorder import History
 from orchestr8.master.protocols import OtherMasters
 from orchestr8.pki.encryption_keys import EncryptionKeys
@@ -102,8 +102,9 @@ async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api,
 
     @asynccontextmanager
     async def open_stream(master, method, params):
-        if master != "whole":
-            raise Unavailable("down") if master == "down" else NotFound("an older version")
+        if master == "down":
+            raise Unavailable("down")
+        method = method if master == "whole" else f"{method}.of_tomorrow"
         async with pair(api.history.service(), asker=MASTER) as (connection, _):
             async with connection.stream(method, params) as stream:
                 yield stream
