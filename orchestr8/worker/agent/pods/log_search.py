@@ -161,7 +161,8 @@ class _Search:
     async def _read_lines(self, log: _Log, source: MergeSource) -> None:
         search, tail_lines, since, skipped = self._search, log.tail_lines, self._search.since, 0
         if (last := search.after.get(f"{log.source.pod}/{log.source.container}")) is not None:
-            tail_lines, since = None, last + _MICROSECOND
+            # The rest of a long line can begin with any time, even with one beyond the calendar.
+            tail_lines, since = None, min(last, self._context.clock.now().timestamp()) + _MICROSECOND
         moment = dt.datetime.fromtimestamp(since, dt.UTC) if since is not None else None
         if tail_lines is not None and (log.source.deleted or (tail_lines and (search.match or search.level))):
             # Counting first reads the log twice, but holds none of it in memory.

@@ -183,6 +183,16 @@ async def test_the_rights_are_those_of_pods_log(autojump_clock):
             assert (await s.api.call("GET", path, who=who)).status == status, (who, path)
 
 
+async def test_a_time_that_a_container_has_made_up_does_not_end_its_worker(autojump_clock):
+    async with site("w1") as s:
+        await s.start("a", "w1", "echo a; serve")
+        (made,) = s.api.store.view().list(Pod)
+        after = {f"a/{made.spec.containers[0].name}": 3e11}
+        search = {"namespace": "default", "namespace_uid": "uid-default", "after": after}
+        async with s.open_stream("w1", "pod.log_lines", search) as stream:
+            assert [each async for each in stream][-1] == {"live": True}
+
+
 async def test_one_user_leaves_streams_for_the_others(autojump_clock, monkeypatch):
     monkeypatch.setattr(limits, "LOG_WORKER_STREAMS", 4)
     async with site("w1") as s:
