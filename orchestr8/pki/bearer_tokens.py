@@ -167,6 +167,12 @@ def account_user(namespace: str, name: str) -> str:
     return f"system:serviceaccount:{namespace}:{name}"
 
 
+def account_named(user: str) -> tuple[str, str] | None:
+    """Return namespace and name of the service account that a user's name stands for, if it does."""
+    rest = user.removeprefix("system:serviceaccount:")
+    return rest.partition(":")[::2] if rest != user else None
+
+
 def account_groups(namespace: str) -> tuple[str, ...]:
     return "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
 

@@ -18,13 +18,12 @@ from orchestr8.dashboard_addresses import DASHBOARD_PATH
 from orchestr8.errors import BadRequest, Unauthenticated
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, Identity, Request
-from orchestr8.pki.bearer_tokens import account_groups
+from orchestr8.pki.bearer_tokens import account_groups, account_named
 from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS
 from orchestr8.store.view import View
 
 _USER, _GROUP, _UID, _EXTRA = (f"impersonate-{what}" for what in ("user", "group", "uid", "extra-"))
-_SERVICE_ACCOUNT = "system:serviceaccount:"
 _AUTHENTICATION = "authentication.k8s.io"
 AUTHENTICATED, UNAUTHENTICATED = "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
@@ -140,14 +139,12 @@ def _values(text: str) -> tuple[str, ...]:
 
 
 def _user_attributes(user: str) -> Attributes:
-    if user.startswith(_SERVICE_ACCOUNT):
-        namespace, _, name = user.removeprefix(_SERVICE_ACCOUNT).partition(":")
+    if account := account_named(user):
+        namespace, name = account
         return Attributes("impersonate", resource="serviceaccounts", namespace=namespace, name=name)
     return Attributes("impersonate", resource="users", name=user)
 
 
 def _service_account_groups(user: str) -> tuple[str, ...]:
     """Return the groups that every service account is in, and none for other users."""
-    if not user.startswith(_SERVICE_ACCOUNT):
-        return ()
-    return account_groups(user.removeprefix(_SERVICE_ACCOUNT).partition(":")[0])
+    return account_groups(account[0]) if (account := account_named(user)) else ()

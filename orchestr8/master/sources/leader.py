@@ -21,6 +21,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
+from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.view import View
 
 
@@ -127,9 +128,9 @@ class _Runner:
 
     def _has_lost_access(self, view: View) -> bool:
         owner = self._source.owner
-        if not owner.user.startswith(record.ACCOUNT):
+        if (named := account_named(owner.user)) is None:
             return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
-        account = record.account_of(view, owner.user)
+        account = view.stored("ServiceAccount", *named)
         return account is None or owner.uid not in ("", account.obj.metadata.uid)
 
     def _failed(self, failure: SourceFailure) -> SourceStatus:

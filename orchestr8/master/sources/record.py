@@ -21,12 +21,10 @@ from orchestr8.api.config import ConfigMap
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import BadRequest
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
-from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 TOPIC = Key("ConfigMap", "kube-system", "")
 PREFIX = "orchestr8-source."
-ACCOUNT = "system:serviceaccount:"
 _FIELD = "source.json"
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _CAUSE_CHARS = 1_500
@@ -161,12 +159,6 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
     if spec.is_ssh and not spec.secret:
         raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
     return msgspec.structs.replace(spec, path="/".join(parts))
-
-
-def account_of(view: View, user: str) -> StoredObject | None:
-    """Return the service account that a user's name stands for, if any."""
-    namespace, _, name = user.removeprefix(ACCOUNT).partition(":")
-    return view.stored("ServiceAccount", namespace, name) if user.startswith(ACCOUNT) else None
 
 
 def key_of(namespace: str, name: str) -> Key:

@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.sources import record
 from orchestr8.master.sources.record import Owner, Source, SourceSpec, SourceStatus
+from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Delete, Txn
 
 _ATTEMPTS = 8
@@ -78,7 +79,8 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
     if spec.secret:
         call.require(Attributes("get", resource="secrets", namespace=namespace, name=spec.secret))
     caller, token = call.identity, deps.names.uid().replace("-", "")
-    account = record.account_of(deps.store.view(), caller.user)  # --as names it without its uid
+    named = account_named(caller.user)  # --as names it without its uid
+    account = deps.store.view().stored("ServiceAccount", *named) if named else None
     uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
     owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()))
 

@@ -9,13 +9,14 @@ from contextlib import asynccontextmanager
 
 import msgspec
 import trio
+from structlog.testing import CapturingLogger
 
 from orchestr8.api import codec
 from orchestr8.errors import StorageFull, Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.notifications import decide, record
-from orchestr8.master.notifications.notifier import Notifier
+from orchestr8.master.notifications.notifier import LOOK_SECONDS, Notifier
 from orchestr8.master.notifications.record import Record
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.problems.listing import state_problems
@@ -149,7 +150,7 @@ async def test_after_five_tries_a_channel_is_a_problem_and_later_gets_what_it_mi
 
 
 async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_leader(autojump_clock, monkeypatch):
-    take = Outside.__call__
+    take, log = Outside.__call__, CapturingLogger()
 
     async def receive(outside, settings, *more):
         if settings.address.path == "/odd":
@@ -159,14 +160,19 @@ async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_lea
         await take(outside, settings, *more)
 
     monkeypatch.setattr(Outside, "__call__", receive)
+    monkeypatch.setattr("orchestr8.master.notifications.notifier.get_logger", lambda: log)
     async with leading() as leader:
         for name, namespace in (*((f"slow{n}", "default") for n in range(4)), ("own", "other"), ("odd", "other")):
             await leader.add(name, namespace)
         leader.problems = [None]
-        await trio.sleep(MINUTE)
+        await trio.sleep(LOOK_SECONDS + 1)
         await leader.having(1, "pod default/a")
         await leader.having(5, "pod default/a", "pod other/b")
         assert leader.outside.story("/own") == [["+pod other/b"], ["+secret other/odd"]]
+    assert {type(each.kwargs["exc_info"]) for each in log.calls if each.method_name == "error"} == {
+        AttributeError,
+        KeyError,
+    }
 
 
 def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_record():
