@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from orchestr8.cli.failures import Failure, failure, failure_of_file
+from orchestr8.cli.failures import CHECK_FAILED, Failure, failure, failure_of_file
 from orchestr8.cli.http import ApiClient, StaleAnswer
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
 from orchestr8.client import access, resources
@@ -57,7 +57,7 @@ class Cluster:
     """Send requests to one cluster and know its resources.
 
     ``namespace`` is that of -n, else the context's; ``namespace_asked`` is that of -n alone. ``user`` and ``groups``
-    are whom to impersonate.
+    are whom to impersonate. ``applied`` has the objects of the command's files, for the address of its page.
     """
 
     def __init__(
@@ -76,6 +76,7 @@ class Cluster:
             self.access = replace(self.access, user=user, groups=groups)
         self.namespace_asked = namespace or None
         self.namespace = namespace or self.access.namespace
+        self.applied: list[ResourceRef] = []
         self._reads_stale = False
         self._stale_from: set[str] = set()
         self.api = self.another_api()
@@ -247,15 +248,28 @@ def with_cluster(command: F) -> F:
             cluster = choose()
             try:
                 result = command(cluster, *args, **options)
-                if sys.stdout.isatty():
-                    from orchestr8.cli import pages  # loaded here because scripts never need it
-
-                    pages.print_address(cluster.api.server, cluster.namespace, cluster.find)
+                print_page_address(cluster)
                 return result
+            except SystemExit as ended:
+                if ended.code == CHECK_FAILED:  # bad news is an answer too
+                    print_page_address(cluster)
+                raise
             finally:
                 cluster.close()
 
     return run  # type: ignore[return-value]
+
+
+def print_page_address(cluster: Cluster) -> None:
+    """End the answer of the running command with the address of its page, if it has one and a terminal shows it."""
+    if sys.stdout.isatty():
+        from orchestr8.cli import pages  # loaded here because scripts never need it
+
+        context = click.get_current_context()
+        applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
+        address = pages.address_of(context, cluster.api.server, cluster.namespace, cluster.find, applied)
+        if address and pages.is_for_people(context):
+            click.echo(f"\nIn the dashboard: {address}")
 
 
 def with_cluster_opener(command: F) -> F:

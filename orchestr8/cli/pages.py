@@ -5,7 +5,7 @@ Each page shows a command too. The dashboard's tests send that command through t
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -36,7 +36,7 @@ _PAGES = {
     **dict.fromkeys(("master list", "backup create", "backup list", "cert status"), _Page("masters")),
     **dict.fromkeys(("network", "expose"), _Page("network")),
     **dict.fromkeys(("volume list", "volume move", "volume restore"), _Page("storage")),
-    "status": _Page("problems"),
+    **dict.fromkeys(("status", "doctor"), _Page("problems")),
     "why": _Page(kind="pod"),
     "logs": _Page("logs", True, "pod"),
     "edit": _Page("edit", True),
@@ -52,6 +52,7 @@ _LISTS = {
     **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job"), "workloads"),
     **dict.fromkeys(("ReplicaSet", "ReplicationController"), "workloads"),
     **dict.fromkeys(("Service", "Endpoints", "EndpointSlice", "Ingress", "NetworkPolicy"), "network"),
+    **dict.fromkeys(("Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute"), "network"),
     **dict.fromkeys(("PersistentVolumeClaim", "PersistentVolume", "StorageClass"), "storage"),
     "Pod": "pod",
     "Node": "nodes",
@@ -60,26 +61,20 @@ _LISTS = {
 _BY_NAMESPACE = ("workloads", "pod", "network", "storage", "logs", "timeline")
 
 FindResource = Callable[[str], Resource]
+Applied = Sequence[tuple[Resource, str, str]]  # with namespace and name
 
 
-def print_address(server: str, namespace: str, find: FindResource) -> None:
-    """End the answer of the running command with the address of its page, if it has one."""
-    context = click.get_current_context()
-    if is_for_people(context) and (address := address_of(context, server, namespace, find)):
-        click.echo(f"\nIn the dashboard: {address}")
-
-
-def address_of(context: click.Context, server: str, namespace: str, find: FindResource) -> str:
+def address_of(context: click.Context, server: str, namespace: str, find: FindResource, applied: Applied = ()) -> str:
     """Return the address of the page for the command that ``context`` has parsed, or "" if it has none."""
     verbs = context.command_path.split()[1:]
     page = _PAGES.get(" ".join(verbs), _PAGES.get(verbs[0]))
     if page is None:
         return ""
-    parts = _parts(page, _words(context), namespace, find)
+    parts, namespace = _of_objects(applied) if applied else (_parts(page, _words(context), namespace, find), namespace)
     if not parts:
         return ""
     is_of_namespace = len(parts) == 1 and parts[0] in _BY_NAMESPACE and not context.params.get("all_namespaces")
-    return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace else "")
+    return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace and namespace else "")
 
 
 def is_for_people(context: click.Context) -> bool:
@@ -87,6 +82,18 @@ def is_for_people(context: click.Context) -> bool:
     chosen = context.params.get("output_format")
     is_dry = context.params.get("dry_run") not in (None, False, "none")
     return getattr(chosen, "name", chosen) in (None, "", "wide") and not is_dry
+
+
+def _of_objects(applied: Applied) -> tuple[tuple[str, ...], str]:
+    """Return the page that shows the workloads among the objects, or else all of them, and their one namespace."""
+    workloads = [each for each in applied if _LISTS.get(each[0].kind) == "workloads"]
+    resources, namespaces, names = zip(*(workloads or applied), strict=True)
+    distinct = set(namespaces) - {""}
+    namespace = distinct.pop() if len(distinct) == 1 else ""
+    if len(names) == 1:
+        return object_page(resources[0].kind, namespace, names[0]), namespace
+    lists = {_LISTS.get(each.kind, "timeline") for each in resources}
+    return (lists.pop() if len(lists) == 1 else "timeline",), namespace
 
 
 def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) -> tuple[str, ...]:

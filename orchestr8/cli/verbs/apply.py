@@ -105,6 +105,7 @@ def apply(
         if item.resource.kind == "CustomResourceDefinition" and not dry_run:
             defined |= _kinds_of(result.value["spec"])
         applied.append((item, result.value))
+        cluster.applied.append(ResourceRef(item.resource, item.name, placed.namespace))
         if output_format == "name":
             click.echo(item.text)
         elif output_format is None:

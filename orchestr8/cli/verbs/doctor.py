@@ -12,7 +12,7 @@ import msgspec
 
 from orchestr8.cli import output
 from orchestr8.cli.checks import print_problems
-from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, print_page_address, reporting_errors, with_cluster_opener
 from orchestr8.cli.failures import CHECK_FAILED, FAILED
 from orchestr8.cli.output import format_count
 from orchestr8.cli.this_host import examine_this_host, roles_here
@@ -25,6 +25,8 @@ from orchestr8.raft.membership.members import INVITED
 from orchestr8.terminal_text import sanitized
 
 _HOSTS_IN_A_TABLE = 5
+_NO_MASTER = "NoMasterAnswers"
+_NO_CLUSTER = (Orchestr8Error, click.ClickException, OSError)  # no kubeconfig, or not the right
 
 
 @click.command(
@@ -62,6 +64,9 @@ def doctor(choose: Callable[[], Cluster], all_hosts: bool, roles: tuple[str, ...
         output.show_json(msgspec.to_builtins(report) | {"problems": problems})
     else:
         _show(report)
+        if not roles and all(each.reason != _NO_MASTER for each in report.problems):
+            with contextlib.suppress(*_NO_CLUSTER), contextlib.closing(choose()) as cluster:
+                print_page_address(cluster)
     if report.problems:
         raise SystemExit(CHECK_FAILED if any(each.severity == FAILURE for each in report.problems) else FAILED)
 
@@ -103,7 +108,7 @@ def _status(choose: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str
             status = cluster.api.get("/orchestr8/v1/status")
     except Unavailable as error:
         return [_unreachable(error)], {}
-    except (Orchestr8Error, click.ClickException, OSError) as error:
+    except _NO_CLUSTER as error:
         click.echo(sanitized(f"The problems of a cluster are left out: {getattr(error, 'message', error)}"), err=True)
         return [], {}
     masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
@@ -116,7 +121,7 @@ def _status(choose: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str
 def _unreachable(error: Orchestr8Error) -> Problem:
     cause = f"the cluster does not answer, so no other host was checked: {error.message}"
     remedy = "orchestr8 doctor  # on each master"
-    return Problem(reason="NoMasterAnswers", cause=cause, hurts=CLUSTER, remedy=remedy, severity=FAILURE)
+    return Problem(reason=_NO_MASTER, cause=cause, hurts=CLUSTER, remedy=remedy, severity=FAILURE)
 
 
 # -- printing --------------------------------------------------------------------------------------------------------

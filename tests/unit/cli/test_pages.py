@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from orchestr8.api import kinds
 from orchestr8.cli import pages
 from orchestr8.cli.main import main
+from orchestr8.cli.verbs import status
 from orchestr8.client.resources import Catalogue, Resource
 from orchestr8.master.dashboard.files import FOLDER
 from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
@@ -34,10 +35,11 @@ def parsed(line: str) -> click.Context:
     return context
 
 
-def page_of(line: str) -> str:
+def page_of(line: str, applied: pages.Applied = ()) -> str:
     """Return what stands behind ``#/`` in the address that the command prints."""
     context = parsed(line)
-    address = pages.address_of(context, "https://m1", context.params.get("namespace") or "default", CATALOGUE.find)
+    namespace = context.params.get("namespace") or "default"
+    address = pages.address_of(context, "https://m1", namespace, CATALOGUE.find, applied)
     return address.removeprefix("https://m1/ui/#/")
 
 
@@ -54,6 +56,7 @@ def page_of(line: str) -> str:
         ("describe svc/web", "network/default/web"),
         ("describe clusterrole a:b", "history/-/clusterrole/a%3Ab"),
         ("status", "problems"),
+        ("doctor --all", "problems"),
         ("why web-1", "pod/default/web-1"),
         ("logs web-1 main", "logs/default/pod/web-1"),
         ("logs sts/db", "logs/default/statefulset/db"),
@@ -63,7 +66,6 @@ def page_of(line: str) -> str:
         ("scale deploy/web --replicas 2", "workloads/default/deployment/web"),
         ("set image deploy/web web=registry/web:2", "workloads/default/deployment/web"),
         ("label node w1 disk=ssd old-", "nodes/w1"),
-        ("apply -f web.yaml", "workloads?namespace=default"),
         ("top nodes", "nodes"),
         ("top pod web-1", "pod/default/web-1"),
         ("drain w1 w2", "nodes"),
@@ -73,6 +75,22 @@ def page_of(line: str) -> str:
 )
 def test_the_page_of_a_command(line, page):
     assert page_of(f"orchestr8 {line}") == page
+
+
+@pytest.mark.parametrize(
+    ("objects", "page"),
+    [
+        ("ns//shop svc/shop/web deploy/shop/web", "workloads/shop/deployment/web"),
+        ("deploy/shop/web sts/shop/db cm/other/a", "workloads?namespace=shop"),
+        ("deploy/shop/web deploy/other/web", "workloads"),
+        ("svc/shop/web ingress/shop/web", "network?namespace=shop"),
+        ("ns//shop cm/shop/a", "timeline?namespace=shop"),
+        ("ns//shop", "history/-/namespace/shop"),
+    ],
+)
+def test_the_page_of_apply_is_that_of_the_files_objects(objects, page):
+    applied = [(CATALOGUE.find(kind), *rest) for kind, *rest in (each.split("/") for each in objects.split())]
+    assert page_of("orchestr8 apply -f web.yaml", applied) == page
 
 
 def test_the_table_names_only_verbs_and_pages_that_exist():
@@ -90,3 +108,13 @@ def test_only_a_terminal_gets_the_address_and_not_behind_json_or_an_error(hostil
     assert "/ui/" not in typed("get pod web -o json", monkeypatch) + typed("get pod none", monkeypatch)
     piped = CliRunner().invoke(main, ["logs", "web"]).output
     assert "said" in piped and "/ui/" not in piped
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
+def test_apply_and_an_answer_with_bad_news_end_with_their_address(hostile, tmp_path, monkeypatch):  # noqa: F811
+    file = tmp_path / "pod.yaml"
+    file.write_text(file.read_text().replace('"default"', '"shop"'))
+    assert typed(f"apply -f {file}", monkeypatch).endswith("/ui/#/pod/shop/new\n")
+    monkeypatch.setattr(status, "_show", lambda _: None)
+    hostile.put("/orchestr8/v1/status", {"metadata": {"name": "status"}, "quorum": True, "warnings": ["w"]})
+    assert typed("status --check", monkeypatch).endswith("/ui/#/problems\n")
