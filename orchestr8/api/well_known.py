@@ -12,6 +12,9 @@ INSTANCE_TYPE_LABEL = "node.kubernetes.io/instance-type"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 REGION_LABEL = "topology.kubernetes.io/region"
 
+# Label of the proxies for Ingresses and Gateways. In kube-system, a pod that has it belongs to its node.
+PROXY_LABEL = "orchestr8.io/ingress"
+
 # Annotation of a node that is to be uncordoned after a reboot: the boot ID that it had before
 REBOOTS_FROM = "orchestr8.io/reboots-from"
 

@@ -1,6 +1,6 @@
 """Decide which pods a drain removes from a node, and evict them as their disruption budgets allow.
 
-The rules are those of `kubectl drain` (Kubernetes, "Safely Drain a Node").
+The rules are those of `kubectl drain` (Kubernetes, "Safely Drain a Node"), except that the cluster's own proxies stay.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from orchestr8.api.status import document_has_finished
+from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import TIMED_OUT, Failure
@@ -58,6 +59,8 @@ def decide(pod: Pod, rules: DrainRules, now: dt.datetime, has_daemon_set: Callab
     metadata, ended = pod["metadata"], document_has_finished(pod)
     if _is_overdue(pod, rules, now) or _MIRROR in (metadata.get("annotations") or {}):
         return DrainDecision(is_removed=False)
+    if metadata.get("namespace") == "kube-system" and PROXY_LABEL in (metadata.get("labels") or {}):
+        return DrainDecision(is_removed=False)  # it would be made again on this node at once
     if ended:
         return DrainDecision()
     owner = next((each for each in metadata.get("ownerReferences") or () if each.get("controller")), None)

@@ -16,6 +16,7 @@ from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import find_condition
+from orchestr8.master.controllers import ingress
 from orchestr8.master.controllers.object_state import is_active
 from orchestr8.master.problems.cluster import top_owner
 from orchestr8.master.scheduler.explain import remedies
@@ -227,11 +228,17 @@ def _pod_outcome(
     )
 
 
-def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
+def belongs_to_its_node(pod: Pod) -> bool:
+    """Tell whether a pod is static, a DaemonSet's, or a proxy of the cluster: no drain moves those."""
     controller = controller_of(pod)
+    is_proxy = pod.metadata.namespace == ingress.NAMESPACE and ingress.POD_LABEL in pod.metadata.labels
+    return bool(is_proxy or mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"))
+
+
+def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
     if pod.metadata.uid in findings.waits:
         return f"its eviction is refused: {findings.waits[pod.metadata.uid]}"
-    if mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"):
+    if belongs_to_its_node(pod):
         return "it belongs to this node"
     if findings.paralysis:
         return findings.paralysis

@@ -12,8 +12,6 @@ from orchestr8.api.apply.last_applied import KUBECTL
 from orchestr8.api.authored import authored_part, with_server_part
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.manifest_text import Manifest
-from orchestr8.api.meta import controller_of
-from orchestr8.api.mirror_pods import mirrored_uid
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
@@ -24,7 +22,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.disruption import budgets_for, current_status
 from orchestr8.master.controllers.node_lifecycle import is_mass_failure
 from orchestr8.master.controllers.object_state import is_active
-from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings
+from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, belongs_to_its_node
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.pki.certificates import ADMINS
 
@@ -104,8 +102,7 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Trial
 def _is_drained(pod: Pod, question: Drain) -> bool:
     if question.pods is not None:
         return is_active(pod) and (pod.metadata.namespace, pod.metadata.name) in question.pods
-    owner = controller_of(pod)
-    return is_active(pod) and not mirrored_uid(pod) and (owner is None or owner.kind != "DaemonSet")
+    return is_active(pod) and not belongs_to_its_node(pod)
 
 
 async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: TrialFindings) -> list[Pod]:

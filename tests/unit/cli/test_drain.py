@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.cli.evictions import DrainDecision, DrainRules, decide
 from tests.unit.cli.kubectl_comparison import BothPrograms, both
 from tests.unit.master.apiserver.samples import PODS, pod
 
@@ -51,6 +54,14 @@ async def test_a_drain_removes_what_others_make_again(tmp_path: Path) -> None:
         )
         await two.put(PODS, owned("web", "ReplicaSet"))
         assert "pod/web deleted" in await two("drain", "w1", "--disable-eviction", "--grace-period=0")
+
+
+@pytest.mark.parametrize(("namespace", "stays"), [("kube-system", True), ("shop", False)])
+def test_a_proxy_of_the_cluster_stays_and_keeps_no_drain_from_starting(namespace: str, stays: bool) -> None:
+    proxy = pod("ingress-w1", nodeName="w1", volumes=[{"name": "d", "emptyDir": {}}])
+    proxy["metadata"] |= {"namespace": namespace, "labels": {PROXY_LABEL: "proxy"}}
+    decision = decide(proxy, DrainRules(), dt.datetime.now(dt.UTC), lambda: False)
+    assert (decision == DrainDecision(is_removed=False)) == stays
 
 
 @pytest.mark.parametrize(

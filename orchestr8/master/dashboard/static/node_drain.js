@@ -31,7 +31,7 @@ export async function confirmDrain(node) {
   const body = [
     h(
       "p",
-      `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets and of the node's own files stay.`,
+      `${node} gets no new pods, and ${leaving.length} of its ${items.length} pods are evicted within their disruption budgets. Those of DaemonSets, of the node's own files, and the cluster's proxies stay.`,
     ),
     h("p", forecast, h("a", { href: href("whatif", { drain: node }) }, "What if: see where each pod would go")),
     risks.map(({ element }) => element),
@@ -152,6 +152,7 @@ export class Drain {
 
 function stays({ metadata, status: { phase } = {} }) {
   if (metadata.annotations?.["kubernetes.io/config.mirror"]) return true;
+  if (metadata.namespace === "kube-system" && metadata.labels?.["orchestr8.io/ingress"]) return true;
   return controllerOf({ metadata })?.kind === "DaemonSet" && !hasFinished(phase);
 }
 

@@ -7,6 +7,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api import yaml_values
+from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.master.whatif.trial import Trial
 from tests.unit.master.apiserver import samples
 from tests.unit.master.apiserver.object_paths import role_binding
@@ -65,6 +66,15 @@ async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live,
     foreseen = live.foreseen(outcome)
     await really_drain(live, "w1")
     assert live.placement() == foreseen
+
+
+async def test_a_drain_leaves_the_proxy_of_its_node(live, autojump_clock):
+    live.add_nodes("w1")
+    proxy = samples.pod("proxy")
+    proxy["metadata"]["labels"] = {PROXY_LABEL: "other"}
+    await live.create(proxy, namespace="kube-system")
+    assert [pod.metadata.name for pod in live.store.view().pods_on("w1")] == ["proxy"]
+    assert (await live.whatif("drain", nodes=["w1"]))["pods"] == []
 
 
 async def test_a_drain_says_what_becomes_of_data_and_of_jobs(live, autojump_clock):
