@@ -30,6 +30,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.waiting_claims,
     cluster.cluster_problems,
     workloads.stuck_rollouts,
+    workloads.failed_jobs,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,

@@ -13,11 +13,12 @@ from collections.abc import Iterator
 
 import msgspec
 
+from orchestr8.api.network.ingress import IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.controllers.gateway import addresses, hosts
 from orchestr8.master.controllers.gateway.survey import survey
-from orchestr8.master.controllers.ingress import controller, routing
+from orchestr8.master.controllers.ingress import CONTROLLER, controller, routing
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.pki.ca import certificate_from_pem
 from orchestr8.problems import CLUSTER, FAILURE, Problem
@@ -27,6 +28,7 @@ _ENDS_SOON = dt.timedelta(days=14)
 _ENDS_SOON_SHARE = 0.2  # of a short life; ACME renews when a third is left
 _REFUSAL_CHARS_MAX = 300
 _SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
+_SWITCHED_ON = '{"spec":{"ingress":{"enabled":true}}}'
 _KINDS = routing.KINDS | hosts.KINDS
 
 
@@ -103,12 +105,12 @@ def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def ingress_problems(view: View) -> list[Problem]:
-    """Return what is not served; nothing while ingress is off."""
+    """Return what is not served."""
     return view.derived(_KINDS, _unserved)
 
 
 def _unserved(view: View) -> list[Problem]:
-    problems = []
+    problems = [] if _is_on(view) else _without_a_controller(view)
     for data in controller.configurations(view).values():
         try:
             secret.check_size(data or {})
@@ -123,6 +125,24 @@ def _unserved(view: View) -> list[Problem]:
             remedy=f"orchestr8 describe ingress {name.partition('/')[2]} -n {name.partition('/')[0]}",
         )
         for name, texts in sorted(controller.problems(view).items() if _is_on(view) else ())
+    ]
+
+
+def _without_a_controller(view: View) -> list[Problem]:
+    """Return the Ingresses that wait for ingress to be switched on. Any other controller has an IngressClass."""
+    if any(each.spec.controller != CONTROLLER for each in view.list(IngressClass)):
+        return []
+    return [
+        Problem(
+            reason="IngressIsOff",
+            cause="nothing serves it: ingress is switched off, and no other controller is installed",
+            hurts=f"ingress {routing.full_name(each)}",
+            remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_SWITCHED_ON}'",
+            since=each.metadata.creation_timestamp,
+            lasting=True,
+        )
+        for each in routing.served_ingresses(view)
+        if not (each.status.load_balancer and each.status.load_balancer.ingress)
     ]
 
 

@@ -1,10 +1,11 @@
-"""Find what keeps users' objects from working, other than the pods themselves: rollouts, refusals, claims, images,
-addresses. Pure."""
+"""Find what keeps users' objects from working, other than the pods themselves: rollouts, Jobs, refusals, claims,
+images, addresses. Pure."""
 
 from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.events import Event
@@ -12,7 +13,7 @@ from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.service import EndpointSlice, Service
-from orchestr8.api.status import find_condition
+from orchestr8.api.status import find_condition, has_condition
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
@@ -23,6 +24,7 @@ from orchestr8.problems import Problem, hurts_of
 from orchestr8.store.view import View
 
 _CLAIM_SECONDS = 30  # a claim and its class may come in any order, and a provisioner needs a moment
+_FAILED_JOB_TOLD = dt.timedelta(days=1)
 _WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
@@ -41,6 +43,32 @@ def stuck_rollouts(view: View, now: dt.datetime) -> Iterator[Problem]:
                 since=progressing.last_transition_time,
                 lasting=True,
             )
+
+
+def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield each CronJob whose last finished run has failed, and for a day each other Job that has."""
+    for job, failure in view.derived(frozenset({"Job"}), _last_failures):
+        owner, since = controller_of(job), failure.last_transition_time
+        is_run = owner is not None and owner.kind == "CronJob"
+        if is_run or now - (since or _LONG_AGO) < _FAILED_JOB_TOLD:
+            namespace, why = job.metadata.namespace, failure.message or failure.reason
+            yield Problem(
+                reason="JobFailed",
+                cause=f"{'its last run' if is_run else 'it'} has failed: {why}",
+                hurts=hurts_of("CronJob", namespace, owner.name) if owner is not None and is_run else _hurts(job),
+                remedy=f"orchestr8 logs {_typed(job)} --deleted",
+                since=since,
+                lasting=True,
+            )
+
+
+def _last_failures(view: View) -> list[tuple[Job, Any]]:
+    last: dict[str | None, Job] = {}
+    for job in sorted(view.list(Job), key=lambda each: each.metadata.creation_timestamp or _LONG_AGO):
+        if has_condition(job, "Complete") or has_condition(job, "Failed"):
+            owner = controller_of(job)
+            last[owner.uid if owner is not None and owner.kind == "CronJob" else job.metadata.uid] = job
+    return [(job, find_condition(job, "Failed")) for job in last.values() if has_condition(job, "Failed")]
 
 
 def refused_pods(view: View, now: dt.datetime) -> Iterator[Problem]:

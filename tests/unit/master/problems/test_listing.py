@@ -26,7 +26,7 @@ QUOTA = "exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2
 
 
 def made(kind: str, name: str = "web", metadata: dict[str, Any] | None = None, **parts: Any) -> Object:
-    place = {} if kind in ("Node", "LoadedImage", "ClusterSettings") else {"namespace": "shop"}
+    place = {} if kind in ("Node", "LoadedImage", "ClusterSettings", "IngressClass") else {"namespace": "shop"}
     head = {"name": name, "uid": f"uid-{name}", "creationTimestamp": EARLIER, **place, **(metadata or {})}
     return codec.from_builtins(kind, {"metadata": head, **parts})
 
@@ -45,6 +45,10 @@ def node(*conditions: dict[str, str]) -> Object:
     return made("Node", "w1", status={"conditions": list(conditions)})
 
 
+def job(name: str, end: str, metadata: dict[str, Any] | None = None, **more: str) -> Object:
+    return made("Job", name, metadata, status={"conditions": [condition(end, "True", **more)]})
+
+
 def lines(*objects: Object) -> list[str]:
     return problem_lines(state_problems(holding(*objects), NOW), NOW)
 
@@ -52,6 +56,7 @@ def lines(*objects: Object) -> list[str]:
 STUCK = {"updatedReplicas": 1, "availableReplicas": 2}
 STUCK["conditions"] = [condition("Progressing", "False", reason="ProgressDeadlineExceeded")]  # type: ignore[assignment]
 OWNED = {"ownerReferences": [{"kind": "Deployment", "name": "web", "uid": "d", "controller": True}]}
+RUN = {"ownerReferences": [{"kind": "CronJob", "name": "tidy", "uid": "c", "controller": True}]}
 REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
 NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "ssd" not found')
 
@@ -59,6 +64,15 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
 @pytest.mark.parametrize(
     ("objects", "line"),
     [
+        (
+            [job("web", "Failed", message="too many tries")],
+            "job shop/web: it has failed: too many tries, for 5 m. Next: orchestr8 logs job/web -n shop --deleted",
+        ),
+        (
+            [job("run-1", "Complete", RUN), job("run-2", "Failed", {**RUN, "creationTimestamp": JUST_NOW})],
+            "cronjob shop/tidy: its last run has failed",
+        ),
+        ([made("Ingress")], "ingress shop/web: nothing serves it: ingress is switched off"),
         (
             [made("Deployment", spec={"replicas": 3}, status=STUCK)],
             "deployment shop/web: its rollout is stuck: 1 of 3 pods are new, 2 are available, for 5 m."
@@ -121,7 +135,10 @@ def test_a_problem_is_told_with_whom_it_hurts_since_when_and_the_remedy(objects:
     [
         [made("StatefulSet", spec={"replicas": 2}, status={"replicas": 2}), REFUSED],
         [made("StatefulSet", spec={"replicas": 3}), REFUSED, event("StatefulSet", "SuccessfulCreate", "", JUST_NOW)],
-        [made("Job", status={"conditions": [condition("Failed", "True")]}), event("Job", "FailedCreate", QUOTA)],
+        [job("web", "Failed", lastTransitionTime="2026-11-23T11:00:00Z"), event("Job", "FailedCreate", QUOTA)],
+        [job("run-1", "Failed", RUN), job("run-2", "Complete", {**RUN, "creationTimestamp": JUST_NOW})],
+        [made("Ingress"), made("IngressClass", spec={"controller": "example.com/other"})],
+        [made("Ingress", status={"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}})],
         [made("PersistentVolumeClaim", status={"phase": "Bound"}), NO_CLASS],
         [made("PersistentVolumeClaim", metadata={"creationTimestamp": JUST_NOW}), NO_CLASS],
         [made("PersistentVolumeClaim"), event("PersistentVolumeClaim", "WaitForFirstConsumer", "waiting")],
