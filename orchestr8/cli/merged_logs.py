@@ -59,6 +59,7 @@ def print_merged(
         elif event["type"] == "note":
             click.echo(event["message"], err=True)
     if not (first_source or failed or read_older_node):
-        failed.append(Failure("no log was found: those of deleted pods are kept for 24 hours", exit_code=NOT_FOUND))
+        message = "no pod with a log was found; --deleted includes those that were deleted in the last 24 hours"
+        failed.append(Failure(message, exit_code=NOT_FOUND))
         failed[-1].show()
     return failed

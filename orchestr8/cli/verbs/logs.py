@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import sys
 import threading
+import time
 from typing import Any
 
 import click
@@ -15,13 +16,14 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_c
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.http import ApiClient
 from orchestr8.cli.merged_logs import open_merged, print_merged
-from orchestr8.cli.pods import Pod, find_pod, find_pods, selector_of, with_pod_timeout_option
+from orchestr8.cli.pods import Pod, find_pods, selector_of, with_pod_timeout_option
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, OlderMasters, Orchestr8Error
 from orchestr8.terminal_text import program_output
 
 AT_ONCE = 20
+_POLL_SECONDS = 0.3
 
 
 @click.command(
@@ -96,7 +98,14 @@ def logs(
         "limitBytes": options["limit_bytes"],
     }
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
-    choice, pods = _pods(cluster, what, selector, patience, deleted=options["deleted"])
+    deadline = time.monotonic() + duration_seconds(patience)
+    choice, pods = _pods(cluster, what, selector, deleted=options["deleted"])
+    while pods is not None and _are_starting(pods) and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
+        choice, pods = _pods(cluster, what, selector, deleted=options["deleted"])
+    if pods == [] and not options["deleted"]:
+        raise NotFound(f"no pod of {what or selector} in namespace {cluster.namespace}; --deleted shows former ones")
+    pods = pods or []
     sources = [(pod, name) for pod in pods for name in _containers(pod, container or of, all_containers)]
     is_of_several = len(sources) > 1 or (options["follow"] and "pod" not in choice)
     if search or not pods or (is_of_several and not options["limit_bytes"]):
@@ -115,26 +124,28 @@ def logs(
     print_all(cluster, named, query, ignore_errors=ignore_errors)
 
 
+def _are_starting(pods: list[Pod]) -> bool:
+    """Tell whether it is worth waiting: no pod has started, or one that has a node is about to."""
+    pending = [pod for pod in pods if (pod.get("status") or {}).get("phase", "Pending") == "Pending"]
+    return len(pending) == len(pods) or any(pod["spec"].get("nodeName") for pod in pending)
+
+
 def _pods(
-    cluster: Cluster, what: str | None, selector: str | None, patience: str, *, deleted: bool
-) -> tuple[dict[str, str], list[Pod]]:
-    """Return how the masters' route is told which pods are meant, and those that exist. Raises NotFound."""
+    cluster: Cluster, what: str | None, selector: str | None, *, deleted: bool
+) -> tuple[dict[str, str], list[Pod] | None]:
+    """Return how the masters' route is told which pods are meant, and those that exist: None if only it can tell."""
     if what is None:
         choice = {"selector": selector or ""}
         pods = list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=selector))
     else:
         given, _, name = what.rpartition("/")
         kind = cluster.find(given or "pods").kind
-        if kind == "CronJob" or (kind == "Pod" and deleted):  # only the masters can tell
-            return {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}, []
-        if duration_seconds(patience):
-            find_pod(cluster, what, patience)
+        if kind == "CronJob" or (kind == "Pod" and deleted):
+            return {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}, None
         pods, named = find_pods(cluster, what)
         choice = {"pod": name} if kind == "Pod" else {"workload": f"{kind}/{name}"}
         if kind not in ("Pod", *WORKLOAD_KINDS):
             choice = {"selector": selector_of(named)}
-    if not (pods or deleted):
-        raise NotFound(f"no pod of {what or selector} in namespace {cluster.namespace}; --deleted shows former ones")
     return choice, pods
 
 

@@ -162,7 +162,7 @@ def print_masters(masters: Any) -> None:
 
 def _behind(master: Mapping[str, Any]) -> str:
     lag = master.get("lagEntries")
-    return "?" if lag is None else f"{lag} entries" if lag else "0"
+    return "?" if lag is None else {0: "0", 1: "1 entry"}.get(lag, f"{lag} entries")
 
 
 def _last_contact(master: Mapping[str, Any]) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import datetime as dt
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
@@ -18,6 +19,7 @@ from orchestr8.cli.redraw import redraw_for_ever
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
+from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.terminal_text import styled
 
@@ -44,7 +46,7 @@ def status(cluster: Cluster, output_format: str | None, check: bool, watch: bool
     with output.ProgressLine() as progress:
         progress.update(f"asking {cluster.api.server}")
         try:
-            answer = cluster.api.get("/orchestr8/v1/status")
+            answer = _status(cluster)
         except Unavailable as error:
             raise Failure(
                 error.message, "look on their hosts: systemctl status orchestr8-master", UNREACHABLE
@@ -53,16 +55,41 @@ def status(cluster: Cluster, output_format: str | None, check: bool, watch: bool
         output.show_object(answer, output_format)
     else:
         _show(answer)
-    if check and not answer.get("quorum"):
+    if check and not (answer.get("quorum") or _is_partial(answer)):
         raise SystemExit(UNREACHABLE)
-    if check and (answer.get("warnings") or answer.get("alarms")):
+    if check and (answer.get("warnings") or answer.get("alarms") or answer.get("total")):
         raise SystemExit(CHECK_FAILED)
+
+
+def _status(cluster: Cluster) -> Any:
+    """Return the status; for somebody who may not read it, the problems of the objects that he may read."""
+    try:
+        return cluster.api.get("/orchestr8/v1/status")
+    except Forbidden:
+        with contextlib.suppress(Forbidden, NotFound):  # an older master
+            return cluster.api.get(with_query("/orchestr8/v1/problems", {"namespace": cluster.namespace_asked}))
+        raise
+
+
+def _is_partial(answer: dict[str, Any]) -> bool:
+    return answer.get("whole") is False
+
+
+def _show_own(answer: dict[str, Any]) -> None:
+    import msgspec  # loaded here because the whole status needs none of these
+
+    from orchestr8.cli.checks import print_problems
+    from orchestr8.problems import Problem, shown
+
+    found = format_count(answer["total"], "problem") if answer["total"] else "no problem"
+    click.echo(f"Found {found} among the objects that you may read. The rest of the status needs a viewer's rights.")
+    print_problems(shown(msgspec.convert(answer["problems"], list[Problem])), dt.datetime.now(dt.UTC))
 
 
 def _show_newest(cluster: Cluster) -> None:
     """Show the status, or that there is none: an old one would pass for the present."""
     try:
-        _show(cluster.api.get("/orchestr8/v1/status"))
+        _show(_status(cluster))
     except Unavailable as error:
         click.echo(f"Cluster {styled('not reached', 'red')}: {error.message}")
 
@@ -75,6 +102,9 @@ def _usage_cell(node: dict[str, Any], name: str, write: Callable[[int], str]) ->
 
 
 def _show(answer: dict[str, Any]) -> None:
+    if _is_partial(answer):
+        _show_own(answer)
+        return
     alarms, warnings = answer.get("alarms") or [], answer.get("warnings") or []
     if answer.get("quorum"):
         state = styled("healthy", "green") if not warnings else styled("working", "yellow")

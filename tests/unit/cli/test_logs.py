@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from orchestr8.cli.main import main
 from orchestr8.cli.usage_history import sparkline
+from orchestr8.cli.verbs import logs
 from tests.unit.master.apiserver.kubectl import kubectl_for
 from tests.unit.master.logs.two_nodes import site
 
@@ -58,6 +59,21 @@ async def test_logs_and_history_as_a_user_types_them(tmp_path):
         assert older == ["w1", *["unknown", "-"] * 3] and "older version" in top.stderr
         assert (known[0], "█" in known[3], known[4], known[6]) == ("w2", True, "4096Mi", "50Gi")
         assert (await cli("top pods --since 25h")).exit_code == 2
+
+
+def test_logs_wait_for_a_pod_that_is_starting_and_not_for_one_that_has_ended(cli, monkeypatch):
+    path = "/api/v1/namespaces/default/pods/web"
+    pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"nodeName": "w1", "containers": [{"name": "main"}]}}
+    cli.api.put(path, {**pod, "status": {"phase": "Pending"}})
+    cli.api.canned[("GET", f"{path}/log")] = (400, b"waiting to start")
+
+    def ends(_):
+        cli.api.put(path, {**pod, "status": {"phase": "Succeeded"}})
+        cli.api.canned[("GET", f"{path}/log")] = (200, b"done\n")
+
+    monkeypatch.setattr(logs.time, "sleep", ends)
+    assert cli("logs web").exit_code != 0
+    assert cli("logs web --pod-running-timeout 1h").stdout == "done\n"
 
 
 def test_an_older_master_is_named_when_it_cannot_search_or_remember(cli):

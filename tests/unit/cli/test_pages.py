@@ -15,6 +15,7 @@ from orchestr8.cli.main import main
 from orchestr8.cli.verbs import status
 from orchestr8.client.resources import Catalogue, Resource
 from orchestr8.master.dashboard.files import FOLDER
+from tests.unit.cli import api_server
 from tests.unit.cli.test_terminal import hostile, typed  # noqa: F401 - a fixture
 
 CATALOGUE = Catalogue(
@@ -118,3 +119,12 @@ def test_apply_and_an_answer_with_bad_news_end_with_their_address(hostile, tmp_p
     monkeypatch.setattr(status, "_show", lambda _: None)
     hostile.put("/orchestr8/v1/status", {"metadata": {"name": "status"}, "quorum": True, "warnings": ["w"]})
     assert typed("status --check", monkeypatch).endswith("/ui/#/problems\n")
+
+
+def test_the_first_pages_command_also_answers_a_user_of_one_namespace(cli):
+    cli.api.canned[("GET", "/orchestr8/v1/status")] = (403, api_server.status(403, "Forbidden", "jo may not"))
+    assert "jo may not" in cli("status").stderr  # an older master has no other list
+    problem = {"reason": "Failed", "cause": "it has failed", "hurts": "pod shop/a", "remedy": "orchestr8 logs a"}
+    cli.api.canned[("GET", "/orchestr8/v1/problems")] = (200, {"problems": [problem], "total": 1, "whole": False})
+    result = cli("status --check")
+    assert (result.exit_code, result.stderr) == (11, "warning: pod shop/a: it has failed. Next: orchestr8 logs a\n")
