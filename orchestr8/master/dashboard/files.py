@@ -18,9 +18,11 @@ from orchestr8.api import kinds
 from orchestr8.dashboard_addresses import DASHBOARD_PATH
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
+from orchestr8.master.controllers import gateway
 
 FOLDER = Path(__file__).parent / "static"
 _KINDS_MODULE = "lib/kinds.js"  # written from api/kinds.py
+_OF_GATEWAY_API = ("Gateway", "GRPCRoute", "HTTPRoute", "TLSRoute")  # served only where they are defined
 _TYPES = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
@@ -85,14 +87,10 @@ def _read(name: str) -> _File:
 
 
 def _kinds_module() -> bytes:
+    rows = [(each.kind, each.group, each.version, each.plural, each.namespaced) for each in kinds.KINDS]
+    rows += [(kind, gateway.GROUP, "v1", f"{kind.lower()}s", True) for kind in _OF_GATEWAY_API]
     table = {
-        kind.kind.lower(): {
-            "kind": kind.kind,
-            "group": kind.group,
-            "version": kind.version,
-            "plural": kind.plural,
-            "namespaced": kind.namespaced,
-        }
-        for kind in kinds.KINDS
+        row[0].lower(): dict(zip(("kind", "group", "version", "plural", "namespaced"), row, strict=True))
+        for row in rows
     }
     return b"export default %b;\n" % msgspec.json.encode(table)

@@ -10,6 +10,7 @@ ordinary watch with the caller's rights. A browser that wants something else ope
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -22,11 +23,12 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.streams import RECHECK_SECONDS
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Response, Send, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
-from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, resource_target
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, is_custom_path, resource_target
 from orchestr8.master.apiserver.statuses import error_response
 from orchestr8.master.apiserver.verbs.problems import visible_problems
 from orchestr8.wakeup import next_tick
 
+_LIST_IN_A_GROUP = re.compile(r"/apis/[a-z0-9][a-z0-9.-]*/[a-z0-9]+(/namespaces/[a-z0-9-]+)?/[a-z0-9-]+")
 _PULSE_SECONDS = 2.0
 _PROBLEMS_SECONDS = 0.25  # how often it looks whether the shared list is a new one
 
@@ -39,6 +41,8 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     if len(watches) > limits.LIVE_WATCHES:
         raise BadRequest(f"one browser may follow {limits.LIVE_WATCHES} lists at once: close some tabs")
     for path, _ in watches:
+        if _LIST_IN_A_GROUP.fullmatch(path) and is_custom_path(path):
+            continue  # its kind may be gone by now, which is to end this watch and not the others
         target = resource_target(path)
         if target is None or target.name:
             raise BadRequest(f"watch={path}: give the path of a list, such as /api/v1/pods")

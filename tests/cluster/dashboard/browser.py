@@ -123,6 +123,12 @@ class Tab:
                 faults.append(f"at 320 px the page is {width} px wide")
         return faults
 
+    def faults_of_frames(self) -> list[str]:
+        """Return what axe-core finds in the page's frames, which it does not enter by itself."""
+        for frame in (frames := self.page.main_frame.child_frames):
+            frame.evaluate(_axe())
+        return [fault for frame in frames for fault in frame.evaluate(_RUN_AXE, _A_AND_AA)]
+
     def check_accessibility(self) -> None:
         faults = self.accessibility_faults()
         assert not faults, "\n".join(faults)

@@ -50,7 +50,7 @@ def _look(shop, visit):
     rows = tab.page.get_by_role("table", name="Nodes").get_by_role("row")
     expect(rows.filter(has_text="w2").locator(".use")).to_have_text([re.compile(r"^\d+ % of \d")] * 3)
     expect(rows.filter(has_text="w2").locator(".sparkline .line").first).to_have_attribute("d", re.compile("^M"))
-    expect(rows.filter(has_text="nodes-silent").locator(".use, .status")).to_have_text(["unknown"] * 4)
+    expect(rows.filter(has_text="nodes-silent").locator(".use, .status")).to_have_text(["Unknown", *["unknown"] * 3])
     expect(rows.filter(has_text="nodes-silent")).to_contain_text(HOSTILE_SHOWN)
     tile = tab.page.locator(".pod-grid li", has_text="w2")
     expect(tile).to_contain_text(re.compile(r"\d+ ready"))

@@ -101,6 +101,8 @@ def _look_at_the_stuck_rollout(cluster, tab, viewer):
     head = viewer.page.locator(".page-head")
     for name, right in (("Restart", "patch"), ("Roll back", "patch"), ("Scale", "patch"), ("Edit", "update")):
         expect_refused(viewer, button(head, name), f"{right} deployments")
+    expect_refused(viewer, button(head, "Delete"), "delete deployments")
+    expect(row(viewer, "Revisions", "was healthy for").first).to_contain_text(BUSYBOX)
     button(viewer.page, "Difference").first.click()
     expect(viewer.page.get_by_role("dialog").locator(".removed")).to_contain_text([MISSING])
     button(viewer.page, "Close").click()
@@ -111,14 +113,18 @@ def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(s
     paused["spec"]["paused"] = True
     job = {"template": {"spec": {"restartPolicy": "Never", "containers": [manifests.container("true")]}}}
     nightly = {"schedule": "0 3 * * *", "suspend": True, "jobTemplate": {"spec": job}}
-    others = {"CronJob": nightly, "Job": {**job, "suspend": True}}
+    nowhere = manifests.deployment("paused", replicas=0, nodeSelector={"disk": "none"})["spec"]
+    del nowhere["replicas"]
+    others = {"CronJob": nightly, "Job": {**job, "suspend": True}, "DaemonSet": nowhere}
     shop.create(
         paused,
         manifests.stateful_set("paused", replicas=0),
         *({"kind": kind, "metadata": {"name": "paused"}, "spec": spec} for kind, spec in others.items()),
     )
     tab = visit("member", "workloads")
-    expect(row(tab, "Workloads", "paused")).to_have_count(4)
+    expect(row(tab, "Workloads", "paused")).to_have_count(5)
+    tab.go("workloads/shop/daemonset/paused")
+    expect(row(tab, "Revisions", "current")).to_contain_text("admin")
     for kind, word in (("cronjob", "Suspended"), ("job", "Suspended"), ("statefulset", "Stopped")):
         tab.go(f"workloads/shop/{kind}/paused")
         expect(fact(tab, "State")).to_have_text(word)
@@ -130,7 +136,8 @@ def test_other_kinds_have_their_pages_and_a_paused_deployment_is_resumed_first(s
     expect(tab.page.get_by_role("status")).to_contain_text("Resume it first")
     button(tab.page, "Resume").click()
     expect(fact(tab, "State")).to_have_text("Stopped")
-    shop.delete("Deployment", "paused")
+    button(tab.page, "Delete").click()
+    submit(tab, "Delete")
     expect(tab.page.locator("main")).to_contain_text("There is no Deployment paused")
     shop.create(manifests.deployment("paused", replicas=0))
     expect(row(tab, "Revisions", "current")).to_be_visible()
@@ -162,6 +169,8 @@ def test_a_pod_with_its_logs_terminal_events_and_yaml(shop, visit, who):
     expect(shell.get_by_text("42red")).to_have_css("color", re.compile(r"rgb\(2\d\d, \d\d?, \d\d?\)"))
     expect(shell.locator(".xterm-rows")).to_contain_text(re.compile(r"42red\s*[1-9]\d 1\d\d"))
     check_commands(tab, f"pod/shop/{name}")
+    if who == "admin":
+        assert not tab.faults_of_frames()
     tab.page.keyboard.press("Shift+Tab")
     expect(shell.get_by_label("Terminal input")).not_to_be_focused()
 
@@ -186,6 +195,7 @@ def test_why_a_pod_waits_is_a_table_that_names_nodes_only_for_those_who_may_list
     shop.create(manifests.pod("waiting", nodeSelector={"disk": "gold"}))
     viewer = visit("viewer", "pod/shop/waiting")
     expect(viewer.page.locator(".problem")).to_contain_text("no node takes it")
+    expect(viewer.page.get_by_role("link", name="Why")).to_have_attribute("href", "#/pod/shop/waiting?tab=why")
     expect_refused(viewer, button(viewer.page, "Delete"), "delete pods")
     expect_refused(viewer, button(open_tab(viewer, "Terminal"), "Open shell"), "create pods/exec")
     expect(open_tab(viewer, "Why")).to_contain_text("orchestr8 label node w1 disk=gold")

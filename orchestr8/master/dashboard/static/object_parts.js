@@ -69,7 +69,9 @@ export const imagesColumn = {
   text: (object) => imagesOf(object).join(" "),
 };
 
-export function podTable(namespace, options) {
+export const nodeLink = (name) => (name ? objectLink("Node", "", name) : muted("none"));
+
+export function podTable(namespace, { ofOneNode = false, ...options } = {}) {
   const ready = (pod) => (pod.status?.containerStatuses ?? []).filter((each) => each.ready).length;
   const columns = [
     ...nameColumns(namespace),
@@ -77,9 +79,9 @@ export function podTable(namespace, options) {
     textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
     textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
     imagesColumn,
-    textColumn("Node", (pod) => pod.spec.nodeName ?? "none"),
+    !ofOneNode && textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
     ageColumn,
-  ];
+  ].filter(Boolean);
   return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
 }
 

@@ -16,7 +16,7 @@ import {
 } from "./lib/ui.js";
 import { path, problemList, quote, section, status, table, tabs } from "./lib/ui.js";
 import { editButton, goneNotice, labelFacts, lines, listOrReason, muted, named, scopeOption } from "./object_parts.js";
-import { timelineOf, drawAnew, stateColumn, textColumn } from "./object_parts.js";
+import { timelineOf, drawAnew, nodeLink, stateColumn, textColumn } from "./object_parts.js";
 import { controllerOf, endReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too
@@ -131,7 +131,7 @@ function podFacts(pod, exists) {
   return facts([
     ["State", status(tone, word)],
     ["Belongs to", ownerLink(pod)],
-    ["Node", nodeName ? objectLink("Node", "", nodeName) : muted("none")],
+    ["Node", nodeLink(nodeName)],
     ["Addresses", lines((pod.status?.podIPs ?? []).map((each) => each.ip))],
     ["Service account", serviceAccountName ?? "default"],
     ["Age", age(pod.metadata.creationTimestamp)],
@@ -190,7 +190,7 @@ async function overviewTab(view) {
     problem,
     h("div", { class: "grid" }, section("Pod", summary), section("Labels and annotations", labels)),
     section("Containers", containers),
-    section("Use", podUsage({ namespace, name, signal: page.signal })),
+    section("Usage", podUsage({ namespace, name, signal: page.signal })),
   );
 }
 

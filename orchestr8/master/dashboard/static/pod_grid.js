@@ -33,7 +33,8 @@ export function podGrid(nodeNames, pods, silent) {
   const legend = Object.keys(STATES).map((state) =>
     h("span", svg("svg", { width: STEP, height: STEP }, cells(state, [0])), state),
   );
-  const tiles = [...byNode].map(([name, own]) => tile(name, own, silent.has(name)));
+  const inOrder = [...byNode].sort(([one], [other]) => !one - !other || one.localeCompare(other, "en", { numeric: true }));
+  const tiles = inOrder.map(([name, own]) => tile(name, own, silent.has(name)));
   return [
     h("ul", { class: "pod-grid" }, tiles),
     h("div", { class: "row legend muted", "aria-hidden": "true" }, legend),

@@ -106,7 +106,8 @@ function entryLine(entry, subject, refresh) {
   const isChange = type === "change";
   const tone = isChange ? "busy" : type === "warning" ? "warn" : GOOD.has(reason) ? "ok" : "idle";
   const isSubject = name === subject.name && [resource, kind.toLowerCase()].includes(subject.resource);
-  const address = resource && name && href("timeline", namespace, kindOf(kind) ? kind.toLowerCase() : resource, name);
+  const isKnown = kindOf(kind)?.group === resource?.replace(/^[^.]*\.?/, ""); // another group may have a kind of this name
+  const address = resource && name && href("timeline", namespace, isKnown ? kind.toLowerCase() : resource, name);
   return h(
     "li",
     h("time", { class: "muted", datetime: entry.time }, new Date(entry.time).toLocaleTimeString("en-GB")),
@@ -121,7 +122,7 @@ function entryLine(entry, subject, refresh) {
         (isChange || author) && h("span", { class: "muted" }, `by ${author || "the cluster"}`),
         isChange && h("span", { class: "muted" }, `revision ${revision}`),
       ),
-      entry.message && h("p", { class: isChange && reason === "Updated" ? "mono" : null }, entry.message),
+      entry.message && entry.message !== reason.toLowerCase() && h("p", { class: isChange && reason === "Updated" ? "mono" : null }, entry.message),
     ),
     isChange && resource && h("div", { class: "row" }, buttonsOf(entry, refresh)),
   );

@@ -21,8 +21,8 @@ export function revisionsPath({ kind, metadata }, ...more) {
   return `/orchestr8/v1/revisions/${parts.map(encodeURIComponent).join("/")}`;
 }
 
-export function healthText({ healthySeconds, isOlder }) {
-  if (healthySeconds) return `healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;
+export function healthText({ healthySeconds, isOlder, isCurrent }) {
+  if (healthySeconds) return `${isCurrent ? "" : "was "}healthy for ${isOlder ? "over " : ""}${duration(healthySeconds)}`;
   return healthySeconds === null || isOlder ? "health unknown" : "never healthy";
 }
 
@@ -44,6 +44,19 @@ export function restartButton(workload) {
     command(`orchestr8 rollout restart ${named(workload)}`),
   );
   return action("Restart", { need: patchRight(workload), run, confirm, done: `${name} is being restarted.` });
+}
+
+export function deleteButton(workload) {
+  const { namespace, name } = workload.metadata;
+  const confirm = h(
+    "div",
+    { class: "stack" },
+    h("p", `${workload.kind} ${name} is deleted, and its pods end. Its timeline can bring it back, with new pods.`),
+    command(`orchestr8 delete ${named(workload)}`),
+  );
+  const run = () => api.delete(pathOf(workload), { propagationPolicy: "Background" }); // a Job would leave its pods
+  const need = { verb: "delete", kind: workload.kind, namespace, name };
+  return action("Delete", { need, run, confirm, danger: true, done: `${name} is deleted.` });
 }
 
 export function resumeButton(workload) {

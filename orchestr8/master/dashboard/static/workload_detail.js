@@ -18,7 +18,7 @@ import {
 import { ageColumn, editButton, goneNotice, labelFacts, lines, listOrReason, muted, named } from "./object_parts.js";
 import { timelineOf, drawAnew, nameColumns, podTable, problemsOf, stateColumn, textColumn } from "./object_parts.js";
 import { differenceButton, healthText, restartButton, resumeButton, revisionsPath } from "./workload_actions.js";
-import { rollBackButton, scaleButton } from "./workload_actions.js";
+import { deleteButton, rollBackButton, scaleButton } from "./workload_actions.js";
 import { ROLLING_KINDS, SCALABLE_KINDS, WORKLOAD_KINDS, conditionOf, controllerOf } from "./workload_state.js";
 import { countsOf, imagesOf, selectorOf, workloadState } from "./workload_state.js";
 
@@ -41,6 +41,7 @@ export default async function (page) {
     drawnUid ??= object?.metadata.uid ?? "";
     if (object && object.metadata.uid !== drawnUid) return drawAnew(); // another one of this name, with other pods
     if (rolls && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
+    if (workload && !object) return drawAnew(); // its buttons and revisions are gone with it
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
     fill(labels, object && labelFacts(object));
@@ -53,6 +54,7 @@ export default async function (page) {
     rolls && rollBackButton(reference),
     SCALABLE_KINDS.includes(kind) && scaleButton(reference),
     editButton(reference),
+    deleteButton(reference),
   );
   const [problems, children] = await Promise.all([
     problemsOf(

@@ -95,6 +95,13 @@ async def test_a_user_of_one_namespace_hears_only_of_changes_to_his_own_problems
         assert (await next_event("problems"))["total"] == 0
 
 
+async def test_a_custom_kind_that_is_gone_ends_only_its_own_watch(autojump_clock):
+    m1, _ = masters()
+    async with stream(m1, await log_in(m1, who=ROOT), "/apis/example.com/v1/pets") as next_event:
+        assert (await next_event("watch"))["event"]["object"]["code"] == 404
+        assert await next_event("pulse")
+
+
 async def test_only_lists_can_be_watched_and_not_too_many():
     m1, _ = masters()
     for watches in (["/orchestr8/v1/live"], [""], [f"{OWN}/a"], [OWN] * (limits.LIVE_WATCHES + 1)):

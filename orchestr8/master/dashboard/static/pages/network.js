@@ -1,4 +1,5 @@
-// Shows Services with their endpoints, Ingresses with their certificates, and who may talk to whom.
+// Shows Services with their endpoints, Ingresses with their certificates, Gateways, and who may talk to whom.
+import { gatewaysView, servedKinds } from "../gateways.js";
 import { api, duration, facts, fill, h, href, now, objectLink, path, section, status, table, tabs } from "../lib/ui.js";
 import {
   editButton,
@@ -11,9 +12,10 @@ import {
   nameColumns,
   named,
 } from "../object_parts.js";
-import { problemsOf, scopeOption, stateColumn, textColumn } from "../object_parts.js";
+import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../object_parts.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
+const KINDS = ["service", "ingress", "gateway", "listenerset", "httproute", "grpcroute", "tlsroute", "backendtlspolicy"];
 const CERTIFICATES_SECONDS = 30;
 
 const serviceLink = (namespace, name, text = name) => h("a", { href: href("network", namespace, name) }, text);
@@ -22,16 +24,18 @@ export default async function (page) {
   if (page.parts.length) return servicePage(page);
   page.title("Network");
   page.command(`orchestr8 get services,ingresses,networkpolicies ${scopeOption(page.namespace)}`);
+  const served = await servedKinds(page.signal);
   const all = [
     { label: "Services", draw: () => services(page) },
     { label: "Ingresses", draw: () => ingresses(page) },
+    ...(served.includes("Gateway") ? [{ label: "Gateways", draw: () => gatewaysView(page, served) }] : []),
     { label: "Who may talk to whom", draw: async () => (await import("../reach.js")).reachView(page) },
   ];
   return Promise.all([problemsOf(page, isOfNetwork(page)), tabs(all, page)]);
 }
 
 const isOfNetwork = (page) => (subject) =>
-  ["service", "ingress"].includes(subject.kind) && [subject.namespace, ""].includes(page.namespace);
+  KINDS.includes(subject.kind) && [subject.namespace, ""].includes(page.namespace);
 
 /** Returns the endpoints of some slices. A pod with addresses of two families is in two slices, and counts once. */
 function endpointsOf(slices) {
@@ -131,7 +135,7 @@ async function servicePage(page) {
       stateColumn(endpointState),
       linesColumn("Addresses", (endpoint) => endpoint.addresses),
       linesColumn("Ports", (endpoint) => endpoint.ports.map((each) => `${each.protocol} ${each.port}`)),
-      textColumn("Node", (endpoint) => endpoint.nodeName ?? "none"),
+      { title: "Node", cell: (endpoint) => nodeLink(endpoint.nodeName) },
     ],
   });
   const selector = encodeURIComponent(`${SERVICE_LABEL}=${name}`);
@@ -204,7 +208,7 @@ async function ingresses(page) {
     label: "Ingresses",
     empty: "There are no Ingresses.",
     columns: [
-      ...nameColumns(page.namespace, (ingress) => ingress.metadata.name),
+      ...nameColumns(page.namespace),
       { title: "Hosts and paths", cell: routesOf },
       {
         title: "Certificates",

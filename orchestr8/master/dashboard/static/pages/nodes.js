@@ -20,7 +20,7 @@ import {
   table,
 } from "../lib/ui.js";
 import { confirmDrain, Drain, podsOn, setSchedulable } from "../node_drain.js";
-import { podTable } from "../object_parts.js";
+import { editButton, podTable } from "../object_parts.js";
 import { podGrid } from "../pod_grid.js";
 import { quantity } from "../quantity.js";
 import { timeline } from "../timeline.js";
@@ -138,7 +138,7 @@ async function oneNode(page, name) {
     columns: CONDITIONS,
     empty: "The node has reported none.",
   });
-  const podList = podTable("");
+  const podList = podTable("", { ofOneNode: true });
 
   const change = { verb: "patch", kind: "node", name };
   const cordon = action("Cordon", {
@@ -160,6 +160,7 @@ async function oneNode(page, name) {
   };
   const need = [change, { verb: "list", kind: "pod" }, { verb: "create", kind: "pod", subresource: "eviction" }];
   const drainButton = action("Drain", { need, danger: true, run: startDrain });
+  const edit = editButton({ kind: "Node", metadata: { name } });
   const whatIf = h("a", { class: "button", href: href("whatif", { lose: name }) }, "What if it is lost?");
 
   const drawPods = () => {
@@ -169,7 +170,7 @@ async function oneNode(page, name) {
   const takeNode = ([found = null], error) => {
     if (drain && node?.spec?.unschedulable && !found?.spec?.unschedulable) fill(draining, drain.stop());
     [node, isRefused] = [found, Boolean(error)];
-    page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, drainButton]);
+    page.actions(node && [whatIf, node.spec?.unschedulable ? uncordon : cordon, edit, drainButton]);
     const silence =
       node && isSilent(node) && notice("warn", "No master hears this node. What follows is what it said last.");
     const missing = error ? `The node itself is not shown: ${error.message}` : "The cluster has no node of this name.";
@@ -233,11 +234,11 @@ function isSilent(node) {
 }
 
 function statesOf(node) {
-  const ready = { True: ["ok", "ready"], False: ["bad", "not ready"] }[readiness(node)] ?? ["unknown", "unknown"];
+  const ready = { True: ["ok", "Ready"], False: ["bad", "Not ready"] }[readiness(node)] ?? ["unknown", "Unknown"];
   const troubles = (node.status?.conditions ?? []).filter((each) => TROUBLE.test(each.type) && each.status === "True");
   return [
     status(...ready),
-    node.spec?.unschedulable && status("idle", "cordoned"),
+    node.spec?.unschedulable && status("idle", "Cordoned"),
     troubles.map(({ type }) => status("warn", type)),
   ];
 }
