@@ -67,6 +67,7 @@ _WORDS: dict[str, Any] = {
     **dict.fromkeys(("-.inf", "-.Inf", "-.INF"), -math.inf),
 }
 _INTEGER = re.compile(r"([-+]?)(?:0[xX]([0-9a-fA-F]+)|0[bB]([01]+)|0[oO]?([0-7]+)|(0|[1-9][0-9]*))")
+_DIGITS = 4_000  # Python refuses to read many more
 _BASES = (16, 2, 8, 10)
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _FLOAT_WITHOUT_ZERO = re.compile(r"\.[0-9]+(_[0-9]+)*([eE][-+]?[0-9]+)?")
@@ -125,7 +126,7 @@ def resolve_word(word: str) -> Any:
     if word[0] not in "+-0123456789":
         return word
     digits = word.replace("_", "")
-    if integer := _INTEGER.fullmatch(digits):
+    if len(digits) <= _DIGITS and (integer := _INTEGER.fullmatch(digits)):
         sign, *digits_by_base = integer.groups()
         number, base = next((text, base) for text, base in zip(digits_by_base, _BASES, strict=True) if text is not None)
         whole = int(number, base) * (-1 if sign == "-" else 1)

@@ -135,6 +135,7 @@ BROKEN = {
     "infinity": (b"a: .inf\n", "JSON does not have"),
     "alias in itself": (b"a: &a [*a]\n", "an alias contains itself"),
     "too deep": (b"[" * 100_000 + b"]" * 100_000, "nested deeper than"),
+    "long number": (b"a: " + b"1" * 5_000, "apiVersion is missing"),
     "python object": (b"a: !!python/object/apply:os.system [ls]\n", r"x\.yaml:1"),
 }
 
