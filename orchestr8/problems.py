@@ -24,7 +24,7 @@ _NEXT = ". Next: "
 _SAME_AS = {"ErrImagePull": "ImagePullBackOff", "Error": "CrashLoopBackOff", "OOMKilled": "CrashLoopBackOff"}
 
 
-class Subject(msgspec.Struct, frozen=True):
+class ProblemSubject(msgspec.Struct, frozen=True):
     """Names what a problem hurts. ``kind`` is in lower case; ``namespace`` is "" for hosts and the cluster."""
 
     kind: str
@@ -52,7 +52,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     lasting: bool = False
 
     @property
-    def subject(self) -> Subject:
+    def subject(self) -> ProblemSubject:
         return subject_of(self.hurts)
 
     @property
@@ -88,11 +88,11 @@ class RecentStatus(msgspec.Struct, frozen=True):
     problems: Mapping[str, Problem]
 
 
-def subject_of(hurts: str) -> Subject:
+def subject_of(hurts: str) -> ProblemSubject:
     """Return ``Problem.hurts`` in its parts. Hosts of older versions send nothing else, so it is the one source."""
     kind, _, rest = hurts.partition(" ")
     namespace, _, name = rest.partition("/")
-    return Subject(kind, namespace, name) if name and kind != "image" else Subject(kind, "", rest)
+    return ProblemSubject(kind, namespace, name) if name and kind != "image" else ProblemSubject(kind, "", rest)
 
 
 def hurts_of(kind: str, namespace: str, name: str) -> str:

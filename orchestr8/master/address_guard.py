@@ -30,7 +30,7 @@ class AddressRefused(Exception):
     """Raised for a host that must not be called. Its text says what the host's address is."""
 
 
-class Guard(msgspec.Struct, frozen=True):
+class AddressGuard(msgspec.Struct, frozen=True):
     """Holds the addresses of the cluster's hosts, and the ranges of its pods and Services."""
 
     hosts: frozenset[Address] = frozenset()
@@ -46,7 +46,7 @@ class Guard(msgspec.Struct, frozen=True):
         return "an address of a pod or Service" if any(address in each for each in self.ranges) else ""
 
 
-def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> Guard:
+def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> AddressGuard:
     """Return the guard. ``masters``: their hosts, of which names are ignored. ``ranges``: of pods and Services."""
     nodes, api = view.list(Node), view.get(EndpointSlice, *API_SERVICE)
     of_nodes = (each.address for node in nodes for each in node.status.addresses)
@@ -58,10 +58,10 @@ def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> 
     for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *_of_services(view)):
         with contextlib.suppress(ValueError):
             networks.add(parse_network(text, strict=False))
-    return Guard(frozenset(hosts), tuple(networks))
+    return AddressGuard(frozenset(hosts), tuple(networks))
 
 
-async def resolve(host: str, port: int, guard: Guard | None) -> list[tuple[int, Any]]:
+async def resolve(host: str, port: int, guard: AddressGuard | None) -> list[tuple[int, Any]]:
     """Return family and socket address of each address of a host. Raises AddressRefused, OSError and ValueError.
 
     Connect to one of these, never to the name: that may lead elsewhere the next time.

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit_log import AuditEntry, log_files
-from orchestr8.master.protocols import OtherMasters
+from orchestr8.master.protocols import MasterStreams
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 
 _SEARCH = "audit.search"
@@ -125,7 +125,7 @@ def merge(findings: dict[str, Findings], limit: int) -> dict[str, Any]:
 class AuditSearch:
     """Answer users and other masters. ``destination`` is the setting ``master.audit``."""
 
-    def __init__(self, me: str, destination: str, folder: Path, others: OtherMasters) -> None:
+    def __init__(self, me: str, destination: str, folder: Path, others: MasterStreams) -> None:
         self._me = me
         self._destination = destination
         self._folder = folder

@@ -45,7 +45,7 @@ from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, Host
 from orchestr8.master.controllers.loop import run_controllers
 from orchestr8.master.controllers.registry import ControllerSettings
 from orchestr8.master.dashboard import live
-from orchestr8.master.dashboard.sessions import Sessions
+from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
 from orchestr8.master.history import route as history_route
@@ -61,7 +61,7 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.notifications.delivery import Deliver, deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
-from orchestr8.master.protocols import OtherMasters
+from orchestr8.master.protocols import MasterStreams
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.sources import route as sources
@@ -239,11 +239,11 @@ async def serve_master(
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
         offered.include(kubelet_access_service(deps))
         server = f"https://{host_port(settings.master.address, settings.master.api_port)}"
-        sessions = Sessions(deps, server, context.chance, nodes.workers.ask_masters)
+        sessions = BrowserSessions(deps, server, context.chance, nodes.workers.ask_masters)
         offered.include(sessions.service())
         deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
         history = History(store, context.clock, context.history)
-        others = OtherMasters(lambda: store.members().members.keys() - {me}, nodes.workers.open_master_stream)
+        others = MasterStreams(lambda: store.members().members.keys() - {me}, nodes.workers.open_master_stream)
         audit = AuditSearch(me, settings.master.audit, Path(settings.master.data_dir) / "audit", others)
         offered.include(history.service())
         offered.include(audit.service())

@@ -34,7 +34,7 @@ class NodeStore(StateReader, Protocol):
     async def read_barrier(self) -> int: ...
 
 
-class OtherMasters(NamedTuple):
+class MasterStreams(NamedTuple):
     """Names the other masters, and opens a stream to one: ``open_stream(name, method, params)`` raises Unavailable."""
 
     names: Callable[[], Collection[str]]

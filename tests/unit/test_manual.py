@@ -20,14 +20,16 @@ from orchestr8.config import MasterSettings, WorkerSettings
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *(ROOT / "docs").glob("*.md"), *(ROOT / "docs" / "reference").glob("*.md")]
-MANUAL = "\n".join(page.read_text() for page in sorted(PAGES) if page.name != "conformance.md")
+MANUAL = "\n".join(page.read_text().replace("\\\n", "") for page in sorted(PAGES) if page.name != "conformance.md")
 SETTINGS = (ROOT / "docs" / "reference" / "settings.md").read_text()
 QUOTED = re.findall(r"`(orchestr8 [a-z][^`]*)`", MANUAL)
 IN_BLOCKS = re.findall(r"^ *(?:\w+# )?(orchestr8 [a-z][^#\n]*)", MANUAL, flags=re.MULTILINE)
 PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part in re.split(r" &&? | \| | > ", line)]
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
-YAML = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
+_BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
+# Those of Gateway API need its definitions: master/controllers/gateway/test_installation.py applies them.
+YAML = [text for text in _BLOCKS if not text.startswith("apiVersion: gateway.networking.k8s.io/")]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 
 

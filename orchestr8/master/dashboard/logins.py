@@ -33,7 +33,7 @@ from orchestr8.store.view import View
 LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # by the login's id: when it may go, and whose it is
 
 
-class Login(msgspec.Struct, frozen=True, omit_defaults=True):
+class BrowserLogin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Holds what a credential says, but nothing by which it could be used. ``ends``: when it expires.
 
     ``signer``: the serial number of the CA that signed ``token``.
@@ -46,19 +46,19 @@ class Login(msgspec.Struct, frozen=True, omit_defaults=True):
     signer: str = ""
 
 
-class Session(msgspec.Struct, frozen=True):
+class BrowserSession(msgspec.Struct, frozen=True):
     """Holds what the cookie says. ``key``: the digest of the other half. ``expires``: unless it is renewed."""
 
-    login: Login
+    login: BrowserLogin
     key: str
     expires: float
 
 
-def new_session(login: Login, key: str, now: dt.datetime) -> Session:
-    return Session(login, _digest(key), min(login.ends, now.timestamp() + limits.SESSION_IDLE_SECONDS))
+def new_session(login: BrowserLogin, key: str, now: dt.datetime) -> BrowserSession:
+    return BrowserSession(login, _digest(key), min(login.ends, now.timestamp() + limits.SESSION_IDLE_SECONDS))
 
 
-def read_session(authorities: Authorities, cookie: str, key: str, now: dt.datetime) -> Session:
+def read_session(authorities: Authorities, cookie: str, key: str, now: dt.datetime) -> BrowserSession:
     """Return the session of these two halves. Raises Unauthenticated."""
     session = _signed_session(authorities.certificates, cookie)
     if session.key != _digest(key) or now.timestamp() >= session.expires:
@@ -66,7 +66,7 @@ def read_session(authorities: Authorities, cookie: str, key: str, now: dt.dateti
     return session
 
 
-def identity_of(login: Login, trust: Trust, view: View, now: dt.datetime) -> Identity:
+def identity_of(login: BrowserLogin, trust: Trust, view: View, now: dt.datetime) -> Identity:
     """Return whom a login stands for. Raises Unauthenticated after a logout, and when its credential is revoked."""
     logouts = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name)
     if logouts is not None and login.id in logouts.data:
@@ -80,7 +80,7 @@ def identity_of(login: Login, trust: Trust, view: View, now: dt.datetime) -> Ide
     return service_accounts.identity_of(login.token, view, now)
 
 
-def plan_logout(login: Login, user: str, view: View, now: dt.datetime) -> Plan:
+def plan_logout(login: BrowserLogin, user: str, view: View, now: dt.datetime) -> Plan:
     """Plan to remember the logout for as long as a cookie or link of the login could last. Raises LimitExceeded."""
     stored, seconds = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name), now.timestamp()
     entries = stored.data.items() if stored is not None else ()
@@ -109,7 +109,7 @@ class LoginLinks:
     def __init__(self) -> None:
         self._codes: dict[str, _Link] = {}  # the oldest first
 
-    def add(self, code: str, login: Login, user: str, now: dt.datetime) -> str:
+    def add(self, code: str, login: BrowserLogin, user: str, now: dt.datetime) -> str:
         """Keep a link to the login, and return its code: the earlier one, if the login has a link here already."""
         seconds = now.timestamp()
         self._codes = {each: link for each, link in self._codes.items() if link.expires > seconds}
@@ -123,13 +123,13 @@ class LoginLinks:
         self._codes[code] = _Link(login, user, min(login.ends, seconds + limits.LOGIN_LINK_SECONDS))
         return code
 
-    def spend(self, code: str, now: dt.datetime) -> Login | None:
+    def spend(self, code: str, now: dt.datetime) -> BrowserLogin | None:
         link = self._codes.pop(code, None)
         return link.login if link is not None and now.timestamp() < link.expires else None
 
 
 class _Link(msgspec.Struct, frozen=True):
-    login: Login
+    login: BrowserLogin
     user: str
     expires: float
 
@@ -139,5 +139,5 @@ def _digest(key: str) -> str:
 
 
 @functools.lru_cache(256)
-def _signed_session(cas: tuple[Any, ...], cookie: str) -> Session:
-    return bearer_tokens.read_signed(cas, cookie, Session)[0]
+def _signed_session(cas: tuple[Any, ...], cookie: str) -> BrowserSession:
+    return bearer_tokens.read_signed(cas, cookie, BrowserSession)[0]

@@ -30,7 +30,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.dashboard import files, logins
-from orchestr8.master.dashboard.logins import Login, LoginLinks
+from orchestr8.master.dashboard.logins import BrowserLogin, LoginLinks
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.ca import base64url
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
@@ -48,11 +48,11 @@ class _Expiry(msgspec.Struct, frozen=True):
 
 
 class _NewLink(msgspec.Struct, frozen=True):
-    login: Login
+    login: BrowserLogin
     user: str
 
 
-class Sessions:
+class BrowserSessions:
     """Serves the logins of one master. ``server``: its URL. ``ask_masters``: as WorkerSessions.ask_masters."""
 
     def __init__(
@@ -87,7 +87,7 @@ class Sessions:
         login = self._links.spend(code, self._deps.clock.now())
         if login is None and len(code) == len(self._secret()):  # a load balancer may have led to another master
             found = filter(None, await self._ask_masters(_SPEND_LINK, code))
-            login = next((msgspec.convert(each, Login) for each in found), None)
+            login = next((msgspec.convert(each, BrowserLogin) for each in found), None)
         if login is None:
             raise Unauthenticated("this link was used already or is too old: `orchestr8 dashboard` prints a new one")
         return self._session(request, login, self._secret())
@@ -111,7 +111,7 @@ class Sessions:
                 return _json({"masters": await self._ask_masters(_ADD_LINK, wanted)})
         raise NotFound(NO_SUCH_RESOURCE)
 
-    def _login_of(self, call: Call) -> Login:
+    def _login_of(self, call: Call) -> BrowserLogin:
         """Return the login of a request's session, or a new one for its credential, which was checked already."""
         request, authorities = call.request, self._deps.trust.authorities
         if "impersonate-user" in request.headers:
@@ -123,11 +123,11 @@ class Sessions:
         if token := request.headers.get("authorization", "").partition(" ")[2].strip():
             expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)
             claims = bearer_tokens.verify(authorities.certificates, token, self._now())
-            return Login(self._secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
+            return BrowserLogin(self._secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
         assert request.certificate is not None
-        return Login(self._secret(), request.certificate.not_after, certificate=request.certificate)
+        return BrowserLogin(self._secret(), request.certificate.not_after, certificate=request.certificate)
 
-    def _session(self, request: Request, login: Login, key: str) -> Response:
+    def _session(self, request: Request, login: BrowserLogin, key: str) -> Response:
         identity, now = with_default_group(self._identity(login)), self._now()
         session = logins.new_session(login, key, now)
         cookie = bearer_tokens.sign_claims(self._deps.trust.authorities.signer, session)
@@ -136,7 +136,7 @@ class Sessions:
         about = {"key": key, "user": identity.user, "time": now, **_namespaces(identity, self._deps.store.view())}
         return _json(about, _cookie(request, cookie, int(session.expires - now.timestamp())))
 
-    async def _log_out(self, login: Login, user: str) -> None:
+    async def _log_out(self, login: BrowserLogin, user: str) -> None:
         deps = self._deps
         for _ in range(_LOGOUT_TRIES):
             await deps.store.read_barrier()
@@ -156,7 +156,7 @@ class Sessions:
     async def _spend_link(self, _peer: RpcPeer, code: Any) -> Any:
         return msgspec.to_builtins(self._links.spend(str(code), self._now()))
 
-    def _identity(self, login: Login) -> Identity:
+    def _identity(self, login: BrowserLogin) -> Identity:
         return logins.identity_of(login, self._deps.trust, self._deps.store.view(), self._now())
 
     def _now(self) -> dt.datetime:

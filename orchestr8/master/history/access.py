@@ -14,7 +14,7 @@ from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.api.config import Namespace
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.errors import NotFound
-from orchestr8.master.history.ledger import CREATED, Entry, Ledger
+from orchestr8.master.history.ledger import CREATED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -84,7 +84,7 @@ class Reader:
         self._allowed: dict[tuple[str, str, str, bool], bool] = {}
         self._beginnings: dict[str, tuple[int, float]] = {}
 
-    def sees(self, entry: Entry, names: KindNames | None = None) -> bool:
+    def sees(self, entry: HistoryEntry, names: KindNames | None = None) -> bool:
         key = entry.key
         namespace = key.name if key.kind == "Namespace" else key.namespace
         if namespace and self._is_of_earlier_namespace(entry, namespace):
@@ -101,7 +101,7 @@ class Reader:
             self._allowed[question] = all(map(self._may, wanted))
         return self._allowed[question]
 
-    def _is_of_earlier_namespace(self, entry: Entry, name: str) -> bool:
+    def _is_of_earlier_namespace(self, entry: HistoryEntry, name: str) -> bool:
         if name not in self._beginnings:
             made = [each for each in self._revisions.of(Key("Namespace", "", name)) if each.reason == CREATED]
             live = self._view.get(Namespace, "", name)

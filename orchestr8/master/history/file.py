@@ -11,7 +11,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.errors import CorruptState
-from orchestr8.master.history.ledger import Entry
+from orchestr8.master.history.ledger import HistoryEntry
 from orchestr8.raft.files import blocks
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.health.disk_reserve import reserve_bytes
@@ -29,8 +29,8 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
     With this batch everything up to ``revision`` has come, except for ``gaps``; 0 says that more batches follow.
     """
 
-    revisions: list[Entry]
-    notes: list[Entry]
+    revisions: list[HistoryEntry]
+    notes: list[HistoryEntry]
     revision: int = 0
     gaps: list[Gap] = []
 
@@ -55,7 +55,7 @@ def decoded(payload: bytes) -> Batch:
         raise CorruptState(f"a batch of the history cannot be read: {error}") from error
 
 
-def _parts(entries: list[Entry]) -> Iterator[list[Entry]]:
+def _parts(entries: list[HistoryEntry]) -> Iterator[list[HistoryEntry]]:
     start = size_bytes = 0
     for end, entry in enumerate(entries, start=1):
         size_bytes += entry.size_bytes

@@ -18,7 +18,7 @@ _NEARLY = 0.9
 _ENTRY_BYTES = 100  # what an entry takes in the file, about, beside its texts
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class HistoryEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Hold what the write at ``revision`` meant for the object ``key``: a revision of it, or a note about it.
 
     ``author`` is "" for the cluster's own work. A revision has the object's JSON ``before`` and ``after``, b"" where
@@ -73,17 +73,17 @@ class Ledger:
     def __init__(self, bounds: Bounds) -> None:
         self.size_bytes = 0
         self._bounds = bounds
-        self._entries: OrderedDict[int, Entry] = OrderedDict()
-        self._by_key: dict[Key, list[Entry]] = {}
+        self._entries: OrderedDict[int, HistoryEntry] = OrderedDict()
+        self._by_key: dict[Key, list[HistoryEntry]] = {}
         self._bytes_by_key: Counter[Key] = Counter()
         self._owned: dict[Key, Counter[Key]] = {}
-        self._by_namespace: dict[str, OrderedDict[int, Entry]] = {}
+        self._by_namespace: dict[str, OrderedDict[int, HistoryEntry]] = {}
         self._bytes_by_namespace: Counter[str] = Counter()
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[HistoryEntry]:
         return iter(self._entries.values())
 
-    def __reversed__(self) -> Iterator[Entry]:
+    def __reversed__(self) -> Iterator[HistoryEntry]:
         return reversed(self._entries.values())
 
     def __contains__(self, revision: int) -> bool:
@@ -100,18 +100,18 @@ class Ledger:
         """Return the time since which a full ledger has lost nothing for lack of room."""
         return max(self._next_to_go(each, _NEARLY / 2).time for each in self._by_namespace)
 
-    def of(self, key: Key) -> Sequence[Entry]:
+    def of(self, key: Key) -> Sequence[HistoryEntry]:
         """Return the entries of one object, oldest first."""
         return self._by_key.get(key, ())
 
     def owned_by(self, owner: Key) -> Iterable[Key]:
         return self._owned.get(owner, ())
 
-    def after(self, revision: int) -> list[Entry]:
+    def after(self, revision: int) -> list[HistoryEntry]:
         """Return the entries that are newer than ``revision``, oldest first."""
         return list(takewhile(lambda entry: entry.revision > revision, reversed(self)))[::-1]
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: HistoryEntry) -> None:
         """Add an entry that is newer than all others."""
         key, bounds = entry.key, self._bounds
         self._entries[entry.revision] = entry
@@ -128,7 +128,7 @@ class Ledger:
         while len(self._entries) > bounds.entries or self.size_bytes > bounds.size_bytes:
             self._remove(self._next_to_go(key.namespace, 0.5))
 
-    def merge(self, entries: Iterable[Entry]) -> None:
+    def merge(self, entries: Iterable[HistoryEntry]) -> None:
         """Add entries of any age; those that are here already stay as they are."""
         missing = {entry.revision: entry for entry in entries if entry.revision not in self._entries}
         newer = self.after(min(missing)) if missing else []
@@ -144,12 +144,12 @@ class Ledger:
             self._remove(entry)
         return bool(expired)
 
-    def _next_to_go(self, namespace: str, share: float) -> Entry:
-        own, bounds = self._by_namespace.get(namespace) or OrderedDict[int, Entry](), self._bounds
+    def _next_to_go(self, namespace: str, share: float) -> HistoryEntry:
+        own, bounds = self._by_namespace.get(namespace) or OrderedDict[int, HistoryEntry](), self._bounds
         has_most = len(own) > share * bounds.entries or self._bytes_by_namespace[namespace] > share * bounds.size_bytes
         return next(iter(own.values() if has_most else self))
 
-    def _remove(self, entry: Entry) -> None:
+    def _remove(self, entry: HistoryEntry) -> None:
         key = entry.key
         del self._entries[entry.revision]
         self._by_key[key].remove(entry)

@@ -21,7 +21,7 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.master.history.ledger import DELETED, Entry
+from orchestr8.master.history.ledger import DELETED, HistoryEntry
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 
@@ -47,7 +47,7 @@ class _Fact(NamedTuple):
     is_warning: bool = False
 
 
-def note_of(change: Change) -> Entry | None:
+def note_of(change: Change) -> HistoryEntry | None:
     """Return the note that a write makes, if any. Of several facts the first gives the reason."""
     if change.key.kind not in _NOTED:
         return None
@@ -62,7 +62,7 @@ def note_of(change: Change) -> Entry | None:
     message = "; ".join(fact.message for fact in facts if fact.message)[:_MESSAGE_CHARS]
     is_warning = any(fact.is_warning for fact in facts)
     when = change.revision, change.unix_millis
-    return Entry(*when, change.key, facts[0].reason, change.author, message, is_warning, node=node, owner=owner)
+    return HistoryEntry(*when, change.key, facts[0].reason, change.author, message, is_warning, node=node, owner=owner)
 
 
 def place_of(obj: Object) -> tuple[str, Key | None]:
@@ -181,7 +181,7 @@ def _health_facts(old: Workload, new: Workload) -> Iterator[_Fact]:
         yield _Fact(DEGRADED, f"{available} of {wanted} pods are available", is_warning=True)
 
 
-def _event_note(change: Change, old: Event | None, event: Event) -> Entry | None:
+def _event_note(change: Change, old: Event | None, event: Event) -> HistoryEntry | None:
     """Return a note for a new event, and for its 2nd, 4th, 8th ... repetition."""
     reason, message, count = event.reason or "", (event.message or "").strip()[:_MESSAGE_CHARS], _count(event)
     if reason in _ROUTINE or message.startswith(_ROUTINE_STOP):
@@ -190,7 +190,7 @@ def _event_note(change: Change, old: Event | None, event: Event) -> Entry | None
         return None
     about = event.involved_object
     kind = _stored_kind(about.kind or "", about.api_version or "")
-    return Entry(
+    return HistoryEntry(
         change.revision,
         change.unix_millis,
         Key(kind, about.namespace or "", (about.name or "")[:_NAME_CHARS]),

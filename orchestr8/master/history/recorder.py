@@ -21,7 +21,7 @@ from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, enco
 from orchestr8.master.history.ledger import NOTE_BOUNDS, REVISION_BOUNDS, Ledger, oldest_kept_millis
 from orchestr8.master.history.notes import note_of
 from orchestr8.master.history.revisions import revision_of
-from orchestr8.master.protocols import NodeStore, OtherMasters
+from orchestr8.master.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import Change
@@ -80,7 +80,7 @@ class History:
                 self._record(change)
             await trio.lowlevel.checkpoint()
 
-    async def run(self, others: OtherMasters) -> None:
+    async def run(self, others: MasterStreams) -> None:
         """Keep the history until cancelled."""
         await self._load()
         try:
@@ -213,7 +213,7 @@ class History:
         self.gaps.append((after, until))
         self._has_gaps.set()
 
-    async def _fill_gaps(self, others: OtherMasters) -> None:
+    async def _fill_gaps(self, others: MasterStreams) -> None:
         """Close each gap when one master had all of it, or when all have given what they had."""
         asked: dict[Gap, set[str]] = {}
         pause_seconds = _WRITE_SECONDS
@@ -235,7 +235,7 @@ class History:
                 await trio.sleep(pause_seconds)
                 pause_seconds = min(2 * pause_seconds, _FETCH_AGAIN_SECONDS_MAX)
 
-    async def _fetch(self, master: str, gap: Gap, others: OtherMasters) -> bool:
+    async def _fetch(self, master: str, gap: Gap, others: MasterStreams) -> bool:
         """Take what the master has of the gap, and return whether that is all there is."""
         after, until = gap
         try:

@@ -17,7 +17,7 @@ from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, right_to
-from orchestr8.master.history.ledger import CREATED, DELETED, Entry, Ledger
+from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -27,7 +27,7 @@ _DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller makes an empty on
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class RevertStep:
     """Hold one request, which turns ``live`` into ``wanted``; ``body`` is what it sends.
 
     A step that ``waits`` cannot be tried before the first one has brought back its namespace or definition.
@@ -59,8 +59,8 @@ class Step:
 class RevertPlan:
     """Hold the steps in their order, and what the user should know before. ``entry`` is the chosen revision."""
 
-    entry: Entry
-    steps: list[Step] = field(default_factory=list)
+    entry: HistoryEntry
+    steps: list[RevertStep] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -70,7 +70,9 @@ class RevertPlan:
         return hashlib.blake2b(msgspec.json.encode(shown, order="deterministic"), digest_size=12).hexdigest()
 
 
-def choose(entries: Sequence[Entry], label: str, *, to: int | None, before: int | None) -> tuple[Entry, bytes]:
+def choose(
+    entries: Sequence[HistoryEntry], label: str, *, to: int | None, before: int | None
+) -> tuple[HistoryEntry, bytes]:
     """Return the chosen revision and the JSON to bring back. Without a choice it is what the last change replaced.
 
     ``entries`` are those of the object ``label``, oldest first. Raises NotFound.
@@ -88,7 +90,7 @@ def choose(entries: Sequence[Entry], label: str, *, to: int | None, before: int 
     return entry, json
 
 
-def find_revision(entries: Sequence[Entry], label: str, number: int) -> Entry:
+def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> HistoryEntry:
     """Return the entry with that number. Raises NotFound."""
     entry = next((each for each in entries if each.revision == number), None)
     if entry is None:
@@ -97,7 +99,7 @@ def find_revision(entries: Sequence[Entry], label: str, number: int) -> Entry:
     return entry
 
 
-def plan_revert(entry: Entry, json: bytes, revisions: Ledger, view: View, reader: Reader) -> RevertPlan:
+def plan_revert(entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader) -> RevertPlan:
     """Plan the way from now to ``json``, a version of the entry's object. Raises Conflict when there is none."""
     plan, key, names = RevertPlan(entry), entry.key, names_of(entry.key.kind, view)
     earlier: Document = msgspec.json.decode(json)
@@ -111,7 +113,7 @@ def plan_revert(entry: Entry, json: bytes, revisions: Ledger, view: View, reader
             with_server_part(portable.with_assigned(portable.as_manifest(earlier), live), live), earlier
         )
         if authored_part(body) != authored_part(live):
-            plan.steps.append(Step(key, names, "PUT", live, body, body))
+            plan.steps.append(RevertStep(key, names, "PUT", live, body, body))
     if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
         own_steps = len(plan.steps)
         _add_contents(plan, revisions, view, reader)
@@ -167,7 +169,7 @@ def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reade
             plan.notes.append(f"Left out ({count}): {why}.")
 
 
-def _deleted_with(parent: Entry, defined: KindNames | None, revisions: Ledger) -> Iterator[Entry]:
+def _deleted_with(parent: HistoryEntry, defined: KindNames | None, revisions: Ledger) -> Iterator[HistoryEntry]:
     """Yield the deletions of the parent's contents, up to the moment at which the parent was made again."""
     for entry in revisions.after(parent.revision):
         if entry.key == parent.key and entry.reason == CREATED:
@@ -186,9 +188,9 @@ def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Documen
     elif key.kind == "PersistentVolume":
         plan.notes.append(f"Only the object of the volume {key.name} comes back, not data that were deleted with it.")
     if (key.kind, key.name) == _DEFAULT_ACCOUNT:
-        plan.steps.append(Step(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
+        plan.steps.append(RevertStep(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
     else:
-        plan.steps.append(Step(key, names, "POST", None, manifest, manifest))
+        plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest))
 
 
 def _add_data(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
@@ -210,7 +212,9 @@ def _add_data(plan: RevertPlan, key: Key, claim: Document, volume_name: str | No
         reference = {name: item for name, item in live["spec"]["claimRef"].items() if name != "uid"}
         wanted = {**live, "spec": {**live["spec"], "claimRef": reference}}
         patch = {"spec": {"claimRef": {"uid": None}}}
-        plan.steps.append(Step(stored.key, names_of(stored.kind, view), "PATCH", live, wanted, patch, MERGE_PATCH))
+        plan.steps.append(
+            RevertStep(stored.key, names_of(stored.kind, view), "PATCH", live, wanted, patch, MERGE_PATCH)
+        )
 
 
 def _is_kept_for(volume: object, claim: Key) -> bool:

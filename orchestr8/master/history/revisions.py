@@ -14,7 +14,7 @@ from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
-from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, Entry
+from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.notes import place_of
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
@@ -24,7 +24,7 @@ _NEVER = frozenset({"Event", "Lease"})
 _RECORDS = (LAST_APPLIED, DEPLOYMENT_REVISION, "control-plane.alpha.kubernetes.io/leader")
 
 
-def revision_of(change: Change) -> Entry | None:
+def revision_of(change: Change) -> HistoryEntry | None:
     """Return the revision that a write makes, if any. A deletion counts when it is asked for, not when it ends."""
     before, after = change.before, change.after
     if change.key.kind in _NEVER or (before is None and not change.author):
@@ -40,11 +40,11 @@ def revision_of(change: Change) -> Entry | None:
     return None
 
 
-def _entry(change: Change, reason: str, before: StoredObject | None, after: StoredObject | None) -> Entry:
+def _entry(change: Change, reason: str, before: StoredObject | None, after: StoredObject | None) -> HistoryEntry:
     newest = after or before
     assert newest is not None
     node, owner = place_of(newest.obj)
-    return Entry(
+    return HistoryEntry(
         change.revision,
         change.unix_millis,
         change.key,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from orchestr8.api import codec
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.master.batches import key_of
-from orchestr8.master.history.ledger import DELETED, Entry, Ledger, oldest_kept_millis
+from orchestr8.master.history.ledger import DELETED, HistoryEntry, Ledger, oldest_kept_millis
 from orchestr8.master.history.notes import DEGRADED, HEALTHY, PROGRESSING, Workload, is_healthy
 
 
@@ -52,7 +52,7 @@ def rollouts(revisions: Ledger, notes: Ledger, workload: Workload, now: dt.datet
     return found
 
 
-def _is_about(entry: Entry, workload: Workload) -> bool:
+def _is_about(entry: HistoryEntry, workload: Workload) -> bool:
     """Return whether the entry is about this workload, and not an earlier one of the same name."""
     return workload.metadata.uid.encode() in entry.after
 

@@ -24,9 +24,9 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, right_to
-from orchestr8.master.history.ledger import Entry, oldest_kept_millis
+from orchestr8.master.history.ledger import HistoryEntry, oldest_kept_millis
 from orchestr8.master.history.recorder import History
-from orchestr8.master.history.revert import RevertPlan, Step, choose, find_revision, plan_revert
+from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert
 from orchestr8.store.command import Key
 
 _PAGE, _PAGE_MAX = 100, 1_000
@@ -82,14 +82,14 @@ class _Question:
     def _reader(self) -> Reader:
         return Reader(self._call.may, self._deps.store.view(), self._history.revisions, self._subject)
 
-    def revisions(self) -> list[Entry]:
+    def revisions(self) -> list[HistoryEntry]:
         """Return the revisions of the object that the caller may see, oldest first."""
         if self._subject is None:
             raise BadRequest("name an object by resource, namespace and name")
         reader, entries = self._reader(), self._history.revisions.of(self._subject)
         return [each for each in entries if each.unix_millis >= self._oldest_millis and reader.sees(each)]
 
-    def revision(self) -> Entry:
+    def revision(self) -> HistoryEntry:
         number = self._query.number("revision")
         if number is None:
             raise BadRequest("give the number of a revision")
@@ -113,7 +113,7 @@ class _Question:
     async def own_revisions(self) -> dict[str, Any]:
         return await self._page(each for each in reversed(self.revisions()) if each.revision > self._after)
 
-    async def _page(self, newest_first: Iterable[Entry]) -> dict[str, Any]:
+    async def _page(self, newest_first: Iterable[HistoryEntry]) -> dict[str, Any]:
         """Return the entries that ``before`` and ``limit`` choose, and how complete the history is."""
         before, limit = self._query.number("before"), self._query.number("limit") or _PAGE
         if limit > _PAGE_MAX:
@@ -197,7 +197,7 @@ class _Question:
             results.append(_named(step) | {"problem": problem})
         return {"steps": results}
 
-    async def _send(self, step: Step, *, dry_run: bool = False) -> tuple[int, str]:
+    async def _send(self, step: RevertStep, *, dry_run: bool = False) -> tuple[int, str]:
         """Send a step as the caller, and return the status with the server's objection, if any."""
         query = f"{_MANAGER}&dryRun=All" if dry_run else _MANAGER
         response = await self._call.api(
@@ -207,7 +207,7 @@ class _Question:
         return response.status, "" if response.status < 300 else msgspec.json.decode(response.body)["message"]
 
 
-def _named(step: Step) -> dict[str, str]:
+def _named(step: RevertStep) -> dict[str, str]:
     return {
         "action": "create" if step.live is None else "update",
         "kind": step.names.kind,

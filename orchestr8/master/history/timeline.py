@@ -12,13 +12,13 @@ import msgspec
 from orchestr8.api import differences
 from orchestr8.master.batches import key_of
 from orchestr8.master.history.access import KindNames
-from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, Entry, Ledger
+from orchestr8.master.history.ledger import CREATED, DELETED, UPDATED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
 _GENERATIONS = 2  # a CronJob has Jobs, which have pods
 
-FILTERS: dict[str, Callable[[Entry], bool]] = {
+FILTERS: dict[str, Callable[[HistoryEntry], bool]] = {
     "": lambda entry: True,
     "changes": lambda entry: bool(entry.before or entry.after),
     "deletions": lambda entry: bool(entry.before and not entry.after),
@@ -26,7 +26,9 @@ FILTERS: dict[str, Callable[[Entry], bool]] = {
 }
 
 
-def entries_about(subject: Key | None, after: int, revisions: Ledger, notes: Ledger, view: View) -> Iterator[Entry]:
+def entries_about(
+    subject: Key | None, after: int, revisions: Ledger, notes: Ledger, view: View
+) -> Iterator[HistoryEntry]:
     """Yield what concerns the subject since the revision ``after``, newest first; None is the whole cluster."""
     everything = _merged(reversed(revisions), reversed(notes), revisions)
     recent = takewhile(lambda entry: entry.revision > after, everything)
@@ -40,13 +42,13 @@ def entries_about(subject: Key | None, after: int, revisions: Ledger, notes: Led
         return iter(())  # the usual answer to an open page
     family = _family(subject, revisions, notes, view)
 
-    def of_family(ledger: Ledger) -> list[Entry]:
+    def of_family(ledger: Ledger) -> list[HistoryEntry]:
         return sorted((each for key in family for each in ledger.of(key) if each.revision > after), key=_newest_first)
 
     return _merged(of_family(revisions), of_family(notes), revisions)
 
 
-def deleted_with(entry: Entry, revisions: Ledger, definition: str) -> Entry | None:
+def deleted_with(entry: HistoryEntry, revisions: Ledger, definition: str) -> HistoryEntry | None:
     """Return the deletion of the namespace, or of the kind's ``definition``, that made the cluster delete an object."""
     if entry.author or entry.reason != DELETED or not entry.before:
         return None
@@ -57,7 +59,7 @@ def deleted_with(entry: Entry, revisions: Ledger, definition: str) -> Entry | No
     return None
 
 
-def describe(entry: Entry, names: KindNames, cause: Entry | None) -> dict[str, Any]:
+def describe(entry: HistoryEntry, names: KindNames, cause: HistoryEntry | None) -> dict[str, Any]:
     """Return an entry as the API shows it. ``cause`` is what ``deleted_with`` says."""
     is_revision, message = bool(entry.before or entry.after), entry.message
     if is_revision and entry.reason == UPDATED:
@@ -83,11 +85,13 @@ def describe(entry: Entry, names: KindNames, cause: Entry | None) -> dict[str, A
     }
 
 
-def _newest_first(entry: Entry) -> int:
+def _newest_first(entry: HistoryEntry) -> int:
     return -entry.revision
 
 
-def _merged(own_revisions: Iterable[Entry], own_notes: Iterable[Entry], revisions: Ledger) -> Iterator[Entry]:
+def _merged(
+    own_revisions: Iterable[HistoryEntry], own_notes: Iterable[HistoryEntry], revisions: Ledger
+) -> Iterator[HistoryEntry]:
     """Merge both, without the notes of writes that are revisions too: those say the same."""
     return heapq.merge(own_revisions, (each for each in own_notes if each.revision not in revisions), key=_newest_first)
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from orchestr8.master.notifications.record import Record, Told
+from orchestr8.master.notifications.record import NotificationRecord, Told
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, Problem, subject_of
 
 OPEN_AFTER = dt.timedelta(seconds=30)
@@ -38,14 +38,14 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def absences(
-    before: Mapping[str, dt.datetime], record: Record, problems: Mapping[str, Problem], now: dt.datetime
+    before: Mapping[str, dt.datetime], record: NotificationRecord, problems: Mapping[str, Problem], now: dt.datetime
 ) -> dict[str, dt.datetime]:
     """Return since when each problem that was told is gone. A new leader begins with none, and so waits anew."""
     return {id_: before.get(id_, now) for id_ in record.open if id_ not in problems}
 
 
 def next_notice(
-    record: Record, problems: Mapping[str, Problem], gone_since: Mapping[str, dt.datetime], now: dt.datetime
+    record: NotificationRecord, problems: Mapping[str, Problem], gone_since: Mapping[str, dt.datetime], now: dt.datetime
 ) -> Notice | None:
     """Return what is due. ``problems``: those that the channel wants, worst first."""
     closed = {
@@ -77,7 +77,7 @@ def next_notice(
     return Notice(opened=opened, closed=closed, untold=untold, failed_since=failed_since)
 
 
-def after_delivery(record: Record, notice: Notice, now: dt.datetime) -> Record:
+def after_delivery(record: NotificationRecord, notice: Notice, now: dt.datetime) -> NotificationRecord:
     """Return the record of a channel that has taken the notice."""
     lately = {id_: at for id_, at in record.closed.items() if now - at < _FLAPS_WITHIN}
     still_open = {id_: told for id_, told in record.open.items() if id_ not in notice.closed}
@@ -90,7 +90,7 @@ def after_delivery(record: Record, notice: Notice, now: dt.datetime) -> Record:
             is_back=id_ in lately,
         )
     closed = [(id_, at) for id_, at in lately.items() if id_ not in notice.closed] + [(e, now) for e in notice.closed]
-    return Record(open=still_open, closed=dict(closed[-2 * _OPEN_MAX :]), sent_at=now)
+    return NotificationRecord(open=still_open, closed=dict(closed[-2 * _OPEN_MAX :]), sent_at=now)
 
 
 def _namespace(told: Told) -> str:

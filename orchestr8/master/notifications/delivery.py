@@ -19,16 +19,16 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
-from orchestr8.master.address_guard import AddressRefused, Guard, resolve
+from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.master.notifications.channels import HTTPS, SMTP, SMTPS, Settings, refusal_text
 from orchestr8.version import VERSION
 
-Deliver = Callable[[Settings, bytes, Guard | None], Awaitable[None]]
+Deliver = Callable[[Settings, bytes, AddressGuard | None], Awaitable[None]]
 _CONNECT_SECONDS = 5  # for each address of the host
 _REPLY_BYTES = 64 * limits.KIB
 
 
-async def deliver(settings: Settings, message: bytes, guard: Guard | None) -> None:
+async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None) -> None:
     """Send the message. Raises Unavailable, whose text has no part of the address: that may be a credential."""
     try:
         with trio.fail_after(limits.NOTIFICATION_SECONDS):
@@ -49,7 +49,7 @@ async def deliver(settings: Settings, message: bytes, guard: Guard | None) -> No
         raise Unavailable(_words(error)) from error
 
 
-async def _connect(settings: Settings, guard: Guard | None) -> socket.socket:
+async def _connect(settings: Settings, guard: AddressGuard | None) -> socket.socket:
     failure: OSError = TimeoutError()
     for family, place in await resolve(settings.address.host, settings.address.port, guard):
         try:

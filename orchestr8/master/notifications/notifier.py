@@ -19,13 +19,13 @@ from orchestr8 import limits
 from orchestr8.dashboard_addresses import page_address
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.address_guard import Guard, cluster_guard
+from orchestr8.master.address_guard import AddressGuard, cluster_guard
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications import decide, message, record
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
-from orchestr8.master.notifications.record import Failure, Record
+from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
 from orchestr8.master.problems.masters import no_quorum
 from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
@@ -45,7 +45,7 @@ class _Progress:
 
     channel: Channel
     settings: Settings
-    record: Record
+    record: NotificationRecord
     gone_since: dict[str, dt.datetime] = field(default_factory=dict)
     sending: trio.CancelScope | None = None
     send_at: float = -float("inf")
@@ -63,7 +63,7 @@ class Notifier:
         self._senders = {is_trusted: trio.CapacityLimiter(_AT_ONCE) for is_trusted in (True, False)}
         self._turns = WeakValueDictionary[str, trio.Lock]()  # slow receivers of one namespace take one place, not all
 
-    def guard(self) -> Guard:
+    def guard(self) -> AddressGuard:
         return cluster_guard(self._deps.store.view(), self._deps.masters.host_names(), self._ranges)
 
     async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> None:
@@ -129,7 +129,13 @@ class Notifier:
             if old is not None and old.channel == channel:
                 progress[channel.uid] = old
             elif channel.settings is not None:
-                told = old.record if old is not None else record.read(view, channel) if is_on_record else Record()
+                told = (
+                    old.record
+                    if old is not None
+                    else record.read(view, channel)
+                    if is_on_record
+                    else NotificationRecord()
+                )
                 progress[channel.uid] = _Progress(channel, channel.settings, told)
         for uid, old in before.items():
             if progress.get(uid) is not old and old.sending is not None:
@@ -160,7 +166,7 @@ class Notifier:
                 try:
                     await self.send(own.channel, own.settings, notice, id_)
                 except Unavailable as error:
-                    failure = Failure(failure.since if failure else self._deps.clock.now(), error.message)
+                    failure = ChannelFailure(failure.since if failure else self._deps.clock.now(), error.message)
                     get_logger().warning("could not notify", channel=own.channel.typed, reason=error.message)
                 else:
                     own.record = decide.after_delivery(own.record, notice, self._deps.clock.now())

@@ -35,18 +35,18 @@ class Told(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     is_back: bool = False
 
 
-class Failure(msgspec.Struct, frozen=True):
+class ChannelFailure(msgspec.Struct, frozen=True):
     since: _Time
     error: str
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """Holds by their ids the problems that a channel knows as ``open``, and when the last ones were ``closed``."""
 
     open: dict[str, Told] = {}
     closed: dict[str, _Time] = {}
     sent_at: _Time | None = None
-    failure: Failure | None = None
+    failure: ChannelFailure | None = None
 
 
 def key_of(channel: Channel) -> Key:
@@ -57,21 +57,21 @@ def stored_keys(view: View) -> list[Key]:
     return [each.key for each in view.stored_list("ConfigMap", CLUSTER_NAMESPACE) if each.name.startswith(_PREFIX)]
 
 
-def read(view: View, channel: Channel) -> Record:
+def read(view: View, channel: Channel) -> NotificationRecord:
     """Return the channel's record. One that somebody has garbled counts as empty."""
-    return view.derived(frozenset({"ConfigMap"}), _records).get(key_of(channel)) or Record()
+    return view.derived(frozenset({"ConfigMap"}), _records).get(key_of(channel)) or NotificationRecord()
 
 
-def _records(view: View) -> dict[Key, Record]:
+def _records(view: View) -> dict[Key, NotificationRecord]:
     records = {}
     for key in stored_keys(view):
         if (config_map := view.get(ConfigMap, key.namespace, key.name)) is not None:
             with contextlib.suppress(msgspec.MsgspecError):
-                records[key] = msgspec.json.decode(config_map.data.get(_FIELD, ""), type=Record)
+                records[key] = msgspec.json.decode(config_map.data.get(_FIELD, ""), type=NotificationRecord)
     return records
 
 
-def put(view: View, channel: Channel, record: Record, uid: str, now: dt.datetime) -> Put:
+def put(view: View, channel: Channel, record: NotificationRecord, uid: str, now: dt.datetime) -> Put:
     key = key_of(channel)
     before = view.get(ConfigMap, key.namespace, key.name)
     new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=now.replace(microsecond=0))

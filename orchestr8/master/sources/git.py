@@ -23,7 +23,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.manifest_text import SUFFIXES
-from orchestr8.master.address_guard import AddressRefused, Guard, resolve
+from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 
 _PROGRAMS = "/usr/local/bin:/usr/bin:/bin"
@@ -49,11 +49,11 @@ class Commit(msgspec.Struct, frozen=True):
 
 
 # (spec, data of its Secret, the commit that was read last, the guard) to the newest commit. Raises SourceFailure.
-ReadCommit = Callable[[SourceSpec, Mapping[str, bytes], Commit | None, Guard | None], Awaitable[Commit]]
+ReadCommit = Callable[[SourceSpec, Mapping[str, bytes], Commit | None, AddressGuard | None], Awaitable[Commit]]
 
 
 async def read_commit(
-    spec: SourceSpec, secret: Mapping[str, bytes], known: Commit | None, guard: Guard | None
+    spec: SourceSpec, secret: Mapping[str, bytes], known: Commit | None, guard: AddressGuard | None
 ) -> Commit:
     """Return the newest commit; ``known`` itself, without a fetch, if the branch has not moved."""
     for program, package in (("git", "git"), *((("ssh", "openssh-client"),) if spec.is_ssh else ())):
@@ -74,7 +74,7 @@ async def read_commit(
     raise SourceFailure(cause, f"git ls-remote {shlex.quote(spec.url)}  # on the leading master: does it answer?")
 
 
-async def _addresses(spec: SourceSpec, guard: Guard | None) -> list[str]:
+async def _addresses(spec: SourceSpec, guard: AddressGuard | None) -> list[str]:
     host, port = spec.server
     try:
         return [place[0] for _, place in await resolve(host, port, guard)]

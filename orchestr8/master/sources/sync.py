@@ -21,7 +21,7 @@ from orchestr8.api.config import Secret
 from orchestr8.api.manifest_text import Manifest, ManifestError
 from orchestr8.clock import to_seconds
 from orchestr8.errors import BadRequest
-from orchestr8.master.address_guard import Guard
+from orchestr8.master.address_guard import AddressGuard
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -70,7 +70,7 @@ class Synchronizer:
         self._manifests: list[Manifest] | None = None
         self._digests: dict[Key, bytes] = {}  # of the objects as this commit has left them
 
-    async def run(self, status: SourceStatus, guard: Guard, save_objects: SaveObjects) -> SourceStatus:
+    async def run(self, status: SourceStatus, guard: AddressGuard, save_objects: SaveObjects) -> SourceStatus:
         """Return the status after one run. Raises SourceFailure for a commit that could not be read whole.
 
         ``save_objects`` stores their list before new ones are written, so that the next leader can prune them.

@@ -8,7 +8,7 @@ import pytest
 from orchestr8.errors import Unavailable
 from orchestr8.master.audit_log import AuditEntry, RotatingFile
 from orchestr8.master.audit_search import AuditFilter, AuditSearch, search
-from orchestr8.master.protocols import OtherMasters
+from orchestr8.master.protocols import MasterStreams
 from tests.unit.master.history.cluster import ANN, BOB, VIEWER, HistoryApi
 from tests.unit.rpc.memory import MASTER, pair
 
@@ -65,7 +65,7 @@ async def ask(tmp_path):
         async with pair(other.service(), asker=MASTER) as (connection, _), connection.stream(method, params) as stream:
             yield stream
 
-    api, others = HistoryApi(), OtherMasters(lambda: ("down", "m2", "old", "quiet"), open_stream)
+    api, others = HistoryApi(), MasterStreams(lambda: ("down", "m2", "old", "quiet"), open_stream)
     api.serve(audit=AuditSearch("m1", "file", tmp_path / "m1", others).answer)
 
     async def ask(who=ANN, **query):

@@ -17,7 +17,7 @@ from orchestr8.master import service_accounts
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.dashboard import live
-from orchestr8.master.dashboard.sessions import Sessions
+from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.pki.ca import BACKDATED
 from tests.unit.master.apiserver.local_api import EPOCH_SECONDS, Api
 
@@ -52,7 +52,7 @@ def masters(count: int = 2, **further_deps) -> list[Api]:
 
         api = copy.copy(first)
         deps = dataclasses.replace(first.deps, verifier=verify, **further_deps)
-        sessions = Sessions(deps, f"https://m{number + 1}:6443", random.Random(number), ask_others)
+        sessions = BrowserSessions(deps, f"https://m{number + 1}:6443", random.Random(number), ask_others)
         routes = {"session": sessions.answer, "live": live.answer}
         api.deps = dataclasses.replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page, routes=routes)
         api.handler = ApiHandler(api.deps)

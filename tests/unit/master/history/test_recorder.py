@@ -7,7 +7,7 @@ import trio.testing
 
 from orchestr8.errors import Unavailable
 from orchestr8.master.history.recorder import History
-from orchestr8.master.protocols import OtherMasters
+from orchestr8.master.protocols import MasterStreams
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.raft.files.disk import FolderDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
@@ -15,7 +15,7 @@ from orchestr8.store.state import State
 from tests.unit.master.history.cluster import HistoryApi
 from tests.unit.rpc.memory import MASTER, pair
 
-ALONE = OtherMasters(tuple, None)
+ALONE = MasterStreams(tuple, None)
 
 
 @pytest.fixture
@@ -110,7 +110,7 @@ async def test_a_damaged_history_comes_back_from_the_one_master_that_has_it(api,
                 yield stream
         served.set()
 
-    async with running(api, tmp_path, keys, OtherMasters(lambda: ("down", "old", "whole"), open_stream)) as (
+    async with running(api, tmp_path, keys, MasterStreams(lambda: ("down", "old", "whole"), open_stream)) as (
         history,
         _,
     ):

@@ -4,7 +4,7 @@ import trio
 
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.history import recorder
-from orchestr8.master.history.ledger import Bounds, Entry, Ledger
+from orchestr8.master.history.ledger import Bounds, HistoryEntry, Ledger
 from orchestr8.master.history.rollouts import rollouts
 from orchestr8.store.command import Key
 from tests.unit.master.history.cluster import ANN, BOB, DEPLOYMENTS, VIEWER, deployment
@@ -127,13 +127,15 @@ def test_a_ledger_keeps_its_bounds_and_a_busy_object_pushes_out_only_itself():
         Bounds(entries=40, size_bytes=9_000, entries_per_object=5, bytes_per_object=1_500),
     )
     ledger, owner = Ledger(bounds), Key("Job", "a", "j")
-    ledger.add(precious := Entry(1, 0, Key("Secret", "a", "precious"), "Deleted", before=b"{}"))
+    ledger.add(precious := HistoryEntry(1, 0, Key("Secret", "a", "precious"), "Deleted", before=b"{}"))
     for revision in range(2, 200):
-        ledger.add(Entry(revision, 0, Key("ConfigMap", "a", "busy"), "Updated", after=bytes(chance.randrange(600))))
+        ledger.add(
+            HistoryEntry(revision, 0, Key("ConfigMap", "a", "busy"), "Updated", after=bytes(chance.randrange(600)))
+        )
     assert next(iter(ledger)) is precious
     for revision in range(200, 1_000):
         key = Key("Pod", "a", str(chance.randrange(30)))
-        ledger.add(Entry(revision, revision, key, "Updated", owner=owner, after=bytes(chance.randrange(300))))
+        ledger.add(HistoryEntry(revision, revision, key, "Updated", owner=owner, after=bytes(chance.randrange(300))))
         kept = list(ledger)
         assert kept[-1].revision == revision and len(kept) <= 40 and len(ledger.of(key)) <= 5
         assert ledger.size_bytes == sum(each.size_bytes for each in kept) <= 9_000
@@ -151,7 +153,9 @@ def test_a_busy_namespace_leaves_half_of_the_history_to_the_others():
     ledger = Ledger(Bounds(entries=10, size_bytes=9_000, entries_per_object=5, bytes_per_object=1_500))
     for revision in range(100):
         ledger.add(
-            Entry(revision, 1_000 * revision, Key("Pod", "calm" if revision < 8 else "busy", str(revision)), "Placed")
+            HistoryEntry(
+                revision, 1_000 * revision, Key("Pod", "calm" if revision < 8 else "busy", str(revision)), "Placed"
+            )
         )
     assert [each.revision for each in ledger] == [3, 4, 5, 6, 7, 95, 96, 97, 98, 99]
     assert ledger.complete_since.timestamp() == 95

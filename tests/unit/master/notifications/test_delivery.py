@@ -9,7 +9,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
-from orchestr8.master.address_guard import Guard
+from orchestr8.master.address_guard import AddressGuard
 from orchestr8.master.notifications import message
 from orchestr8.master.notifications.delivery import deliver
 from tests.ports import free_port
@@ -58,13 +58,13 @@ async def test_a_webhook_over_tls_must_prove_its_name(tls):
 
 
 async def test_a_namespaces_channel_does_not_reach_this_host_under_any_spelling():
-    class Unaware(Guard):
+    class Unaware(AddressGuard):
         def refusal(self, address):
             return ""
 
     with Webhook().serving() as hook:
         for host in ("127.0.0.1", "127.1", "2130706433", "0x7f.1", "[::ffff:127.0.0.1]"):
-            assert "a loopback" in await outcome(f"http://{host}:{hook.server_port}/KEY", Guard())
+            assert "a loopback" in await outcome(f"http://{host}:{hook.server_port}/KEY", AddressGuard())
         assert "one of the cluster's hosts" in await outcome(f"http://{hook.place}/KEY", Unaware())
     assert hook.got == []
 

@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.notifications import decide, record
 from orchestr8.master.notifications.notifier import LOOK_SECONDS, Notifier
-from orchestr8.master.notifications.record import Record
+from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.problems.listing import state_problems
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, RecentStatus, by_id
@@ -178,10 +178,10 @@ async def test_slow_receivers_hold_up_no_other_namespace_and_no_bug_ends_the_lea
 def test_many_problems_of_applications_leave_room_for_the_cluster_and_fit_the_record():
     alike = [problem(f"pod shop/p{number}") for number in range(50)]
     flood = [problem(f"pod n{number}/{'x' * 2000}") for number in range(1000)]
-    notice = decide.next_notice(Record(), by_id([*alike, *flood]), {}, NOW)
+    notice = decide.next_notice(NotificationRecord(), by_id([*alike, *flood]), {}, NOW)
     assert sum(each.subject.namespace == "shop" for each in notice.opened.values()) == PROBLEMS_SHOWN
     assert len(notice.opened) + notice.untold == 1050
-    told = decide.after_delivery(Record(), notice, NOW)
+    told = decide.after_delivery(NotificationRecord(), notice, NOW)
     assert len(msgspec.json.encode(told)) < 2**19
     later = decide.next_notice(told, by_id([*alike, *flood, problem("node w1")]), {}, NOW + dt.timedelta(hours=1))
     assert [each.hurts for each in later.opened.values()] == ["node w1"]

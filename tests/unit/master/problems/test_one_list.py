@@ -18,7 +18,7 @@ from orchestr8.master.cluster_status import ClockChecks
 from orchestr8.master.metrics.endpoint import write_problems
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.notifications.decide import next_notice
-from orchestr8.master.notifications.record import Record
+from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.problems.certificates import certificate_problems
 from orchestr8.master.problems.proxies import Verdict, refused_configuration
 from orchestr8.master.status import cluster_status
@@ -103,7 +103,9 @@ def test_each_trouble_is_listed_with_all_its_parts_and_the_same_everywhere():
     write_problems(series := Exposition(""), listed)
     named = [each.labels for each in samples(series.text()) if each.name == "orchestr8_problem"]
     assert {each["reason"]: each["hurts"] for each in named} == WHOM
-    assert list(next_notice(Record(), by_id(listed), {}, now).opened) == [each["id"] for each in status["problems"]]
+    assert list(next_notice(NotificationRecord(), by_id(listed), {}, now).opened) == [
+        each["id"] for each in status["problems"]
+    ]
 
 
 def test_a_missing_master_or_quorum_is_dated_by_its_silence_even_if_nobody_has_asked():

@@ -11,7 +11,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.verbs import problems as route
 from orchestr8.master.problems.ageing import unused_images, version_skew
 from orchestr8.master.problems.listing import state_problems
-from orchestr8.problems import Problem, RecentStatus, Subject, by_id
+from orchestr8.problems import Problem, ProblemSubject, RecentStatus, by_id
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.problems.test_listing import NOW, OWNED, made
 from tests.unit.master.test_status import holding
@@ -38,7 +38,7 @@ def waiting_pod(name, reason, metadata=OWNED):
     ],
 )
 def test_the_subject_is_what_is_hurt(hurts, subject):
-    assert problem(hurts).subject == Subject(*subject)
+    assert problem(hurts).subject == ProblemSubject(*subject)
 
 
 def test_an_owners_kind_cannot_move_a_problem_into_another_namespace():

@@ -54,7 +54,7 @@ def test_a_volume_is_told_as_soon_as_the_claim_is_bound_to_it_and_forgotten_with
     assert kinds_in(assigned.changes(made.view, [key])) == {"PersistentVolumeClaim", "PersistentVolume"}
     made.remove(made.get(Pod, "here"))
     (message,) = assigned.changes(made.view, [Key("Pod", "default", "here")])
-    assert {each[0] for each in message["gone"]} == {"Pod", "PersistentVolumeClaim", "PersistentVolume"}
+    assert {each[0] for each in message["gone"]} == {"Namespace", "Pod", "PersistentVolumeClaim", "PersistentVolume"}
 
 
 def test_a_node_is_told_which_folders_to_remove() -> None:
