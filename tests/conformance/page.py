@@ -38,8 +38,6 @@ the profiles GATEWAY-HTTP, GATEWAY-GRPC and GATEWAY-TLS.
   real connections. Except in `tests/cluster/`, the test plays the nodes: it starts HAProxy on loopback and follows a
   Gateway's Service to its port.
 - They run with a pool of addresses. Without one only the oldest Gateway is served, which the suite does not allow for.
-- The cases for timeouts ask a backend that is silent. An answer that keeps coming is
-  [not cut off](../gateway.md#limits).
 """
 
 

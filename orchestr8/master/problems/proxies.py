@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import re
+from collections import Counter
 from collections.abc import Iterator
 
 import msgspec
@@ -111,12 +112,24 @@ def ingress_problems(view: View) -> list[Problem]:
 
 def _unserved(view: View) -> list[Problem]:
     problems = [] if _is_on(view) else _without_a_controller(view)
-    for data in controller.configurations(view).values():
-        try:
-            secret.check_size(data or {})
-        except secret.TooLarge as error:
-            remedy = "orchestr8 get ingresses -A  # use fewer certificates"
-            problems = [Problem(reason="TooMuch", cause=error.message, hurts=CLUSTER, remedy=remedy, severity=FAILURE)]
+    served = list(filter(None, (controller.node_routes(view), addresses.pool_routes(view))))
+    try:
+        for data in (controller.caddy_data(view) or {}, *(secret.fitted(routes).data for routes in served)):
+            secret.check_size(data)
+    except secret.TooLarge as error:
+        remedy = "orchestr8 get ingresses -A  # use fewer certificates"
+        problems += [Problem(reason="TooMuch", cause=error.message, hurts=CLUSTER, remedy=remedy, severity=FAILURE)]
+    lost = Counter(each.namespace for routes in served for each in secret.left_out(routes))
+    problems += [
+        Problem(
+            reason="TooMuch",
+            cause=f"{count} of its hosts and certificates are left out: {secret.NO_ROOM}",
+            hurts=f"namespace {namespace}",
+            remedy=f"orchestr8 events -n {namespace}",
+            severity=FAILURE,
+        )
+        for namespace, count in sorted(lost.items())
+    ]
     return problems + [
         Problem(
             reason="NotServed",

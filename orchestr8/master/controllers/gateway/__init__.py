@@ -9,6 +9,7 @@
 | backend_tls.py | which BackendTLSPolicy holds for a port of a Service |
 | rules.py | what the rules of a route do |
 | attach.py | which listeners a route is attached to, and for which hosts |
+| no_room.py | who is told that the proxies' configuration is full |
 | budget.py | whether a Gateway has room for the matches of one more route |
 | survey.py | all of this together, once for each state |
 | hosts.py | whose a host is that Ingresses name too |

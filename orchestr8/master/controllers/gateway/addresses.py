@@ -36,6 +36,7 @@ from orchestr8.master import settings
 from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
 from orchestr8.master.controllers.gateway import GROUP
 from orchestr8.master.controllers.gateway.conditions import Fault
+from orchestr8.master.controllers.gateway.no_room import no_room_events
 from orchestr8.master.controllers.gateway.objects import GatewaySpec, Parsed
 from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.controllers.object_state import is_controlled_by
@@ -43,7 +44,7 @@ from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.master.controllers.routes import model
 from orchestr8.master.controllers.routes.backends import routes_of
 from orchestr8.master.namespace_limits.quota_enforcement import QuotaCharges, limit_violation
-from orchestr8.store.plan import Create, Remove, Update, Write
+from orchestr8.store.plan import Create, Plan, Remove, Update, Write
 from orchestr8.store.view import View
 
 PROXIES = pods.ProxySet(name="gateway", host_network=False, ready_port=9_999)
@@ -90,16 +91,13 @@ def is_generated(obj: Object) -> bool:
     return _OURS.matches(obj.metadata.labels) and controller_of(obj) is not None
 
 
-def place(
-    view: View, gateways: Sequence[SurveyedGateway]
-) -> tuple[list[Write], dict[SurveyedGateway, GatewayPlacement]]:
-    """Return the writes that serve these Gateways at addresses of the pools, and no others; and where each is."""
+def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[SurveyedGateway, GatewayPlacement]]:
+    """Return the plan that serves these Gateways at addresses of the pools, and no others; and where each is."""
     gateways = [each for each in gateways if each.accepted]
     proxies, charges = pods.proxies(view, PROXIES), QuotaCharges(view)
     ports = _inner_ports(view, gateways)
     writes: list[Write] = []
     placements = {}
-    listeners = [model.Listener(port=PROXIES.ready_port)]
     planned: set[tuple[str, str]] = set()
     for gateway, own_ports in ports.items():
         resource, name = gateway.resource, service_name(gateway.resource)
@@ -119,17 +117,26 @@ def place(
             writes.append(Create(wanted))
             planned.add((resource.namespace, name))
             placements[gateway] = _placement(resource.spec, wanted, proxies)
-        listeners += _listeners(gateway, own_ports)
     kept = {(each.resource.obj.metadata.uid, service_name(each.resource)) for each in ports}
     for service in filter(is_generated, view.list(Service)):
         owner = controller_of(service)
         if owner and (owner.uid, service.metadata.name) not in kept and service.metadata.deletion_timestamp is None:
             writes.append(Remove(service))
+    routes, configured = pool_routes(view), Plan()
     try:
-        writes[:0] = secret.config_writes(view, PROXIES, routes_of(view, tuple(listeners)) if ports else None)
+        configured = secret.config_plan(view, PROXIES, routes, no_room_events(view, secret.left_out(routes)))
     except secret.TooLarge as error:
         placements = {key: replace(each, fault=Fault("NoResources", error.message)) for key, each in placements.items()}
-    return [*writes, *pods.proxy_writes(view, PROXIES, chosen_nodes(view))], placements
+    writes += pods.proxy_writes(view, PROXIES, chosen_nodes(view))
+    return Plan((*configured.writes, *writes), configured.events), placements
+
+
+def pool_routes(view: View) -> model.Routes | None:
+    """Return what the proxies for the Gateways of the pools are to serve; None without such a Gateway."""
+    found = survey(view)
+    ports = _inner_ports(view, [each for each in found.gateways if found.has_pools and each.accepted])
+    listeners = [each for gateway, own_ports in ports.items() for each in _listeners(gateway, own_ports)]
+    return routes_of(view, (model.Listener(port=PROXIES.ready_port), *listeners)) if ports else None
 
 
 def chosen_nodes(view: View) -> list[Node]:

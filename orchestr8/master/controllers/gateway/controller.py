@@ -29,10 +29,10 @@ _ALL = Key(objects.gateways.stored_as, "", "")
 def decide(view: View, key: Key, now: Moment) -> Plan:
     """Plan all of it at once; ``key`` is always the same."""
     found = survey(view)
-    writes, placements = addresses.place(view, found.gateways if found.has_pools else ())
+    placed, placements = addresses.place(view, found.gateways if found.has_pools else ())
     if not found.has_pools:
         placements = _on_nodes(view, found)
-    return Plan((*writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)))
+    return Plan((*placed.writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)), placed.events)
 
 
 def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.GatewayPlacement]:
@@ -40,7 +40,7 @@ def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.Gate
         return {}
     which, fault = pods.node_proxies(settings.cluster_settings(view).spec.ingress), None
     try:
-        secret.check_size(ingress.configurations(view)[which.secret] or {})
+        secret.config_plan(view, which, ingress.node_routes(view), ())
     except secret.TooLarge as error:
         fault = Fault("NoResources", error.message)
     serving = [pod for pod in pods.proxies(view, which) if pod.spec.containers[0].name == pods.CONTAINER]

@@ -15,7 +15,7 @@ from orchestr8.master.controllers.gateway import GROUP, references
 from orchestr8.master.controllers.gateway.conditions import Fault, together
 from orchestr8.master.controllers.gateway.objects import GatewaySpec, ListenerSpec, Parsed
 from orchestr8.master.controllers.routes import order
-from orchestr8.master.controllers.routes.model import Certificate, ClientCertificates, Host
+from orchestr8.master.controllers.routes.model import Certificate, ClientCertificates, HostPattern
 from orchestr8.store.view import View
 
 ROUTE_KINDS = {"HTTP": ("HTTPRoute", "GRPCRoute"), "HTTPS": ("HTTPRoute", "GRPCRoute"), "TLS": ("TLSRoute",)}
@@ -49,7 +49,7 @@ class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
 
 def covering(host: str) -> list[str]:
     """Return all that stands for ``host``, the most specific first: itself, wildcards, and "" for any."""
-    return [each.name for each in order.covering(Host(host)) if not each.one_label]
+    return [each.name for each in order.covering(HostPattern(host)) if not each.one_label]
 
 
 def checked_listeners(

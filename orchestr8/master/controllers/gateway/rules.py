@@ -31,6 +31,7 @@ from orchestr8.master.controllers.gateway.objects import (
     RouteTimeouts,
 )
 from orchestr8.master.controllers.proxy.checks import rule_problem
+from orchestr8.master.controllers.proxy.haproxy import CONNECT_SECONDS
 from orchestr8.master.controllers.routes import model
 from orchestr8.master.controllers.routes.backends import service_backend
 from orchestr8.store.view import View
@@ -40,7 +41,7 @@ _OF_RULES = (*_OF_BACKENDS, "RequestRedirect", "URLRewrite", "CORS")
 _REGEX = "RegularExpression"
 _ANY_NAME = "[^/]+"
 
-Part = TypeVar("Part", model.Rule, model.Backend)
+Part = TypeVar("Part", model.Rule, model.RuleBackend)
 
 
 class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,11 +68,11 @@ def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies)
             found = _backend(view, route, reference, policies)
             if isinstance(found, Fault):
                 unresolved.append(found)
-                found = model.Backend(status=500)
+                found = model.RuleBackend(status=500)
             else:
                 services.add((reference.namespace or route.namespace, reference.name))
             backends.append(_with_headers(replace(found, weight=reference.weight), reference.filters))
-        failing = model.Rule(matches=_matches(spec), grpc=route.kind == "GRPCRoute")
+        failing = model.Rule(matches=_matches(spec), grpc=route.kind == "GRPCRoute", namespace=route.namespace)
         rule = _with_filters(
             replace(failing, backends=tuple(backends), timeouts=_timeouts(spec.timeouts)), spec.filters
         )
@@ -95,7 +96,7 @@ def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies)
 
 def _backend(
     view: View, route: Parsed[RouteSpec], reference: BackendRef, policies: BackendPolicies
-) -> model.Backend | Fault:
+) -> model.RuleBackend | Fault:
     if references.kind_text(reference) != "Service":
         return Fault("InvalidKind", f"a backend must be a Service, not a {references.kind_text(reference)}")
     if fault := references.grant_fault(view, route, reference):
@@ -119,7 +120,7 @@ def _backend(
     policy = policies.of(namespace, name, (port and port.name) or "")
     if policy is None:
         return backend
-    return replace(backend, tls=policy.tls) if policy.tls else model.Backend(status=500)
+    return replace(backend, tls=policy.tls) if policy.tls else model.RuleBackend(status=500)
 
 
 def _extensions(spec: RouteRule) -> Iterator[Fault]:
@@ -229,4 +230,6 @@ def _path(spec: PathModifier | None) -> model.PathChange | None:
 def _timeouts(spec: RouteTimeouts) -> model.Timeouts:
     """Return the shorter of the two; 0 is no bound. Without retries a request is one request to a backend."""
     seconds = [parse_seconds(each) for each in (spec.request, spec.backend_request) if each]
-    return model.Timeouts(silence_seconds=min(filter(None, seconds), default=0) if seconds else None)
+    if not (bound := min(filter(None, seconds), default=0)):
+        return model.Timeouts(silence_seconds=0 if seconds else None)
+    return model.Timeouts(connect_seconds=min(bound, CONNECT_SECONDS), silence_seconds=bound, total_seconds=bound)

@@ -79,11 +79,12 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
                 yield model.Listener(
                     port=listener.spec.port,
                     protocol=listener.spec.protocol,  # type: ignore[arg-type]
-                    host=model.Host(listener.spec.hostname),
+                    host=model.HostPattern(listener.spec.hostname),
                     virtual_hosts=self._virtual_hosts(listener),
                     certificates=listener.certificates,
                     client_certificates=listener.client_certificates,
                     misdirected=listener.spec.protocol == "HTTPS",
+                    namespace=listener.owner.namespace,
                 )
 
     def _virtual_hosts(self, listener: CheckedListener) -> tuple[model.VirtualHost, ...]:
@@ -92,7 +93,9 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
             rules = [self._with_client_certificate(rule) for rule in route.rules.rules]
             for host in hosts:
                 by_host.setdefault(host, []).extend(rules)
-        return tuple(model.VirtualHost(host=model.Host(host), rules=tuple(rules)) for host, rules in by_host.items())
+        return tuple(
+            model.VirtualHost(host=model.HostPattern(host), rules=tuple(rules)) for host, rules in by_host.items()
+        )
 
     def _with_client_certificate(self, rule: model.Rule) -> model.Rule:
         if not isinstance(shown := self.client_certificate, model.Certificate):

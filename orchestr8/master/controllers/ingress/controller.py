@@ -6,8 +6,7 @@ neither ingress nor such a Gateway everything of it is deleted, but no Ingress.
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import partial
 
 import msgspec
@@ -33,10 +32,14 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.gateway import objects, shared
 from orchestr8.master.controllers.gateway.inputs import changes_routes
+from orchestr8.master.controllers.gateway.no_room import no_room_events
 from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.master.controllers.ingress import caddy, nginx, routing
+from orchestr8.master.controllers.ingress.certificates import named_hosts
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.master.controllers.routes.backends import routes_of
+from orchestr8.master.controllers.routes.model import Routes
+from orchestr8.master.controllers.routes.room import Holding
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -57,8 +60,6 @@ WATCHED_KINDS = (
 _ALL = Key("Ingress", "", "")
 _RARE = ("ClusterSettings", "Ingress", "IngressClass", "Node")
 _OWN = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
-_TOLD_KEY = "told"  # in the proxies' Secret: a short hash of each event that was sent, so that none is sent twice
-_TOLD_BYTES = 6
 _EVENTS_MAX = 30  # of one reason for one Ingress
 
 
@@ -68,17 +69,19 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     which, nodes = pods.node_proxies(ingress_settings), chosen_nodes(view)
     known = view.get(Secret, names.NAMESPACE, which.secret)
     served = routing.served_ingresses(view)
-    complaints = _complaints(view, served) if ingress_settings.enabled else {}
+    routes = node_routes(view)
+    left_out = secret.left_out(routes)
+    complaints = [*(_complaints(view, served, left_out) if ingress_settings.enabled else ())]
+    complaints += no_room_events(view, left_out) if survey(view).shared else ()
     writes = _class(view) if ingress_settings.enabled else []
     events: list[PlannedEvent] = []
-    for name, data in configurations(view).items():  # first: a proxy does not start without its own
-        noted = {**data, _TOLD_KEY: b"".join(complaints)} if data is not None and name == which.secret else data
-        try:
-            writes += secret.secret_writes(view, name, noted)
-        except secret.TooLarge as error:
-            events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
-        else:
-            events += _untold(complaints, known) if name == which.secret else []
+    try:  # first: a proxy does not start without its configuration
+        configured = secret.config_plan(view, which, routes, complaints)
+        writes += configured.writes
+        events += configured.events
+        writes += secret.secret_writes(view, names.CADDY_CONFIG, caddy_data(view))
+    except secret.TooLarge as error:
+        events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
     by_caddy = partial(caddy.caddy_pod, which) if ingress_settings.enabled else None
     writes += pods.proxy_writes(view, which, nodes, by_caddy)
     if ingress_settings.enabled:
@@ -96,19 +99,20 @@ def chosen_nodes(view: View) -> list[Node]:
     return [node for node in nodes if selector.items() <= node.metadata.labels.items()]
 
 
-def configurations(view: View) -> dict[str, dict[str, bytes] | None]:
-    """Return the data of the proxies' Secrets by their names; None for one that no node needs."""
-    ingress_settings = settings.cluster_settings(view).spec.ingress
-    own = pods.node_proxies(ingress_settings).secret
-    listeners = shared.beside(view, routing.ingress_routes(view).listeners if ingress_settings.enabled else ())
-    if not listeners:
-        return {own: None, names.CADDY_CONFIG: None}
+def node_routes(view: View) -> Routes | None:
+    """Return what the nodes' proxies are to serve; None if there are to be none."""
+    is_on = settings.cluster_settings(view).spec.ingress.enabled
+    listeners = shared.beside(view, routing.ingress_routes(view).listeners if is_on else ())
+    return routes_of(view, listeners) if listeners else None
+
+
+def caddy_data(view: View) -> dict[str, bytes] | None:
+    """Return the data of the Secret for nodes without HAProxy; None if there is no such node."""
     have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
-    for_caddy = None
-    if False in have_haproxy and ingress_settings.enabled:
-        config = caddy.config(view, beside_haproxy=True in have_haproxy)
-        for_caddy = {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
-    return {own: secret.config_data(routes_of(view, listeners)), names.CADDY_CONFIG: for_caddy}
+    if False not in have_haproxy or not settings.cluster_settings(view).spec.ingress.enabled:
+        return None
+    config = caddy.config(view, beside_haproxy=True in have_haproxy)
+    return {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -193,18 +197,12 @@ def problems(view: View) -> dict[str, tuple[str, ...]]:
     return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
 
 
-def _complaints(view: View, served: Iterable[Ingress]) -> dict[bytes, PlannedEvent]:
-    wanted, unserved, found = routing.ingress_routes(view), problems(view), {}
+def _complaints(view: View, served: Iterable[Ingress], left_out: Collection[Holding]) -> Iterator[PlannedEvent]:
+    wanted, unserved = routing.ingress_routes(view), problems(view)
     for ingress in served:
-        name = routing.full_name(ingress)
+        name, namespace = routing.full_name(ingress), ingress.metadata.namespace
+        named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
+        if lost := [each for each in named if Holding(namespace, each) in left_out]:
+            yield PlannedEvent(ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is left out: {secret.NO_ROOM}")
         for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", wanted.ignored)):
-            for text in texts.get(name, ())[:_EVENTS_MAX]:
-                mark = hashlib.sha256(f"{name} {ingress.metadata.uid} {text}".encode()).digest()[:_TOLD_BYTES]
-                found[mark] = PlannedEvent(ingress, "Warning", reason, text)
-    return found
-
-
-def _untold(complaints: dict[bytes, PlannedEvent], known: Secret | None) -> list[PlannedEvent]:
-    marks = known.data.get(_TOLD_KEY, b"") if known is not None else b""
-    told = {marks[start : start + _TOLD_BYTES] for start in range(0, len(marks), _TOLD_BYTES)}
-    return [event for mark, event in complaints.items() if mark not in told]
+            yield from (PlannedEvent(ingress, "Warning", reason, text) for text in texts.get(name, ())[:_EVENTS_MAX])

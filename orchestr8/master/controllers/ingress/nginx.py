@@ -19,12 +19,12 @@ from orchestr8.master.controllers.proxy.checks import rule_problem
 from orchestr8.master.controllers.proxy.haproxy import HEADER_BYTES_MAX
 from orchestr8.master.controllers.routes.certificates import authorities_problem
 from orchestr8.master.controllers.routes.model import (
-    Access,
+    AccessRules,
     BasicAuth,
     ClientCertificates,
     Cors,
     Rule,
-    Session,
+    SessionCookie,
     Timeouts,
 )
 from orchestr8.store.view import View
@@ -200,7 +200,7 @@ def _upstream_host(given: _Given) -> str:
         return ""
 
 
-def _access(given: _Given) -> Access:
+def _access(given: _Given) -> AccessRules:
     networks = []
     for name in _NETWORKS:
         try:
@@ -209,7 +209,7 @@ def _access(given: _Given) -> Access:
             given.close(name, str(error))
             networks.append(())
     rate = given.number("limit-rps") or None
-    return Access(
+    return AccessRules(
         allowed=networks[1] or networks[0],
         denied=networks[2],
         basic_auth=_basic_auth(given),
@@ -270,7 +270,7 @@ def _cors(given: _Given) -> Cors | None:
     )
 
 
-def _session(given: _Given) -> Session | None:
+def _session(given: _Given) -> SessionCookie | None:
     if given.text("session-cookie-hash"):
         given.ignore("session-cookie-hash", "the cookie is always made by SHA-256")
     if not given.choice("affinity", "cookie"):
@@ -278,7 +278,7 @@ def _session(given: _Given) -> Session | None:
         return None
     given.choice("affinity-mode", "balanced", "persistent")  # a client stays as long as its pod does, in both
     ages = given.number("session-cookie-max-age"), given.number("session-cookie-expires")
-    return Session(
+    return SessionCookie(
         cookie=given.text("session-cookie-name", "INGRESSCOOKIE"),
         max_age_seconds=ages[0] or ages[1] or None,
         path=given.text("session-cookie-path", "/"),

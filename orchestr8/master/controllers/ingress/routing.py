@@ -28,7 +28,7 @@ from orchestr8.master.controllers.proxy.pods import node_proxies
 from orchestr8.master.controllers.routes.model import (
     Certificate,
     ClientCertificates,
-    Host,
+    HostPattern,
     Listener,
     Match,
     Redirect,
@@ -164,7 +164,7 @@ class _Sites:
         for name in sorted({"", *self._owned}):
             # A host that is named only for its certificate is served by the rules that cover it.
             site = next((self._sites[each] for each in (name, _wildcard(name), "") if each in self._sites), _Site())
-            host = Host(name, one_label=name.startswith("*."))
+            host, owner = HostPattern(name, one_label=name.startswith("*.")), self._owned.get(name, "")
             paths = [site.paths[key] for key in sorted(site.paths, key=lambda key: (-len(key[0]), not key[1]))]
             secure = VirtualHost(
                 host=host, rules=tuple(rule for rule, _ in paths), default=site.default or fallback, since=site.since
@@ -172,12 +172,15 @@ class _Sites:
             if site.redirect or site.client_certificates is not None:
                 plain = replace(secure, rules=(), default=to_https)
             else:
-                sent_on = (replace(to_https, matches=rule.matches) if moves else rule for rule, moves in paths)
+                sent_on = (
+                    replace(to_https, matches=rule.matches, namespace=rule.namespace) if moves else rule
+                    for rule, moves in paths
+                )
                 plain = replace(secure, rules=tuple(sent_on))
-            yield Listener(port=http, host=host, virtual_hosts=(plain,))
+            yield Listener(port=http, host=host, virtual_hosts=(plain,), namespace=owner)
             if site.passthrough is not None:
                 passed = replace(secure, rules=(replace(site.passthrough, matches=(Match(),)),))
-                yield Listener(port=https, protocol="TLS", host=host, virtual_hosts=(passed,))
+                yield Listener(port=https, protocol="TLS", host=host, virtual_hosts=(passed,), namespace=owner)
             else:
                 yield Listener(
                     port=https,
@@ -186,6 +189,7 @@ class _Sites:
                     virtual_hosts=(secure,),
                     certificates=of_host.get(name, ()),
                     client_certificates=site.client_certificates,
+                    namespace=owner,
                 )
 
 

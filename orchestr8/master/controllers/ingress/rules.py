@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orchestr8.api.network.ingress import IngressBackend
 from orchestr8.master.controllers.ingress.nginx import Annotated
 from orchestr8.master.controllers.routes.backends import service_backend
-from orchestr8.master.controllers.routes.model import Backend, BackendTls, Match, PathChange, Rule
+from orchestr8.master.controllers.routes.model import BackendTls, Match, PathChange, Rule, RuleBackend
 from orchestr8.store.view import View
 
 
@@ -27,21 +27,20 @@ def path_match(path: str, *, exact: bool, regex: bool, among_regexes: bool) -> M
 def rule_of(view: View, namespace: str, target: IngressBackend, asked: Annotated, match: Match, path: str) -> Rule:
     """Return the rule that sends what ``match`` takes of ``path`` to ``target``."""
     if asked.closed:
-        return Rule(matches=(match,), backends=(Backend(problem=asked.closed),))
+        return Rule(matches=(match,), backends=(RuleBackend(problem=asked.closed),), namespace=namespace)
     rewrite = None
     if asked.rewrite_target not in ("", path):
         has_groups = match.path_type == "Regex" and "$" in asked.rewrite_target
         new = asked.rewrite_target if has_groups else re.sub(r"\$[1-9]", "", asked.rewrite_target)
         rewrite = PathChange(kind="Regex" if has_groups else "Full", value="/" + new.removeprefix("/"))
-    return replace(
-        asked.rule, matches=(match,), backends=(_backend(view, namespace, target, asked),), rewrite_path=rewrite
-    )
+    backends = (_backend(view, namespace, target, asked),)
+    return replace(asked.rule, matches=(match,), backends=backends, rewrite_path=rewrite, namespace=namespace)
 
 
-def _backend(view: View, namespace: str, target: IngressBackend, asked: Annotated) -> Backend:
+def _backend(view: View, namespace: str, target: IngressBackend, asked: Annotated) -> RuleBackend:
     service = target.service
     if service is None or service.port is None:
-        return Backend(problem="only Services are served as backends")
+        return RuleBackend(problem="only Services are served as backends")
     port = service.port.name or service.port.number or 0
     backend = service_backend(view, namespace, service.name, port, endpoints=asked.rule.session is not None)
     if asked.protocol in ("", "AUTO_HTTP"):

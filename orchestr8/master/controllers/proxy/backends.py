@@ -7,13 +7,22 @@ request instead, since filters run before HAProxy chooses a server.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from importlib import resources
 
 from msgspec.structs import replace
 
 from orchestr8.master.controllers.proxy import filters, quoting
 from orchestr8.master.controllers.proxy.files import Files, digest
 from orchestr8.master.controllers.proxy.filters import REQUEST, RESPONSE
-from orchestr8.master.controllers.routes.model import Backend, HeaderChanges, Listener, Match, Rule, Session, Timeouts
+from orchestr8.master.controllers.routes.model import (
+    HeaderChanges,
+    Listener,
+    Match,
+    Rule,
+    RuleBackend,
+    SessionCookie,
+    Timeouts,
+)
 
 RESOLVERS = "names"
 FORBIDDEN = "forbidden.list"
@@ -22,6 +31,7 @@ _SHARES_MAX = 2**31 - 1
 _MILLISECONDS_MAX = 2**31 - 1  # some 24 days, the longest that HAProxy counts
 _CONNECTION = "tcp-request content"
 _UNCHANGED = HeaderChanges()
+_DEADLINE = resources.files(__package__).joinpath("deadline.lua").read_text()
 
 
 def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> list[str]:
@@ -43,7 +53,7 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
         lines.append(_cookie(rule.session))
     if not any(backend.weight > 0 for backend in rule.backends):
         return [*lines, _refusal(rule, 500, "", is_http=True)]
-    return [*_timeouts(rule.timeouts), *lines, *_shares(rule, files, is_http=True)]
+    return [*_timeouts(rule.timeouts, files), *lines, *_shares(rule, files, is_http=True)]
 
 
 def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
@@ -59,14 +69,19 @@ def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
     return [*lines, *_shares(rule, files, is_http=False)]
 
 
-def _timeouts(timeouts: Timeouts) -> Iterator[str]:
+def _timeouts(timeouts: Timeouts, files: Files) -> Iterator[str]:
     for name, seconds in (("connect", timeouts.connect_seconds), ("server", timeouts.silence_seconds)):
         if seconds is not None:
             is_bound = 0 < seconds * 1000 < _MILLISECONDS_MAX
             yield f"timeout {name} {max(round(seconds * 1000), 1) if is_bound else _MILLISECONDS_MAX}"
+    if 0 < timeouts.total_seconds * 1000 < _MILLISECONDS_MAX:
+        files.file("lua", [_DEADLINE])
+        yield f"filter lua.deadline {max(round(timeouts.total_seconds * 1000), 1)}"
+        # Behind a filter HAProxy would hold a WebSocket to the backend's timeout, and not to that of tunnels.
+        yield f"{REQUEST} set-timeout server be_tunnel_timeout if {{ req.hdr(upgrade) -i websocket }}"
 
 
-def _cookie(session: Session) -> str:
+def _cookie(session: SessionCookie) -> str:
     line = f"cookie {quoting.token(session.cookie)} insert indirect nocache httponly"
     if session.max_age_seconds is not None:
         line += f" attr Max-Age={quoting.number(session.max_age_seconds, 0, _SHARES_MAX)}"
@@ -107,11 +122,13 @@ def _shares(rule: Rule, files: Files, *, is_http: bool) -> Iterator[str]:
     yield from _servers(rule, backends, files, is_http=is_http, chosen_early=chosen_early)
 
 
-def _has_own_lines(backend: Backend) -> bool:
+def _has_own_lines(backend: RuleBackend) -> bool:
     return backend.external is not None or not backend.request_headers == backend.response_headers == _UNCHANGED
 
 
-def _servers(rule: Rule, backends: Sequence[Backend], files: Files, *, is_http: bool, chosen_early: bool) -> list[str]:
+def _servers(
+    rule: Rule, backends: Sequence[RuleBackend], files: Files, *, is_http: bool, chosen_early: bool
+) -> list[str]:
     heaviest = max((each.weight / len(each.addresses) for each in backends if each.addresses), default=1)
     lines = []
     for index, backend in enumerate(backends):
@@ -131,7 +148,7 @@ def _servers(rule: Rule, backends: Sequence[Backend], files: Files, *, is_http: 
     return lines
 
 
-def _protocol(backend: Backend, files: Files, *, is_http: bool) -> str:
+def _protocol(backend: RuleBackend, files: Files, *, is_http: bool) -> str:
     tls = backend.tls
     if tls is None:
         return " proto h2" if backend.http2 and is_http else ""

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from orchestr8.master.controllers.proxy import backends, matches
-from orchestr8.master.controllers.proxy.files import Files
+from orchestr8.master.controllers.proxy.files import CACHED, Files
 from orchestr8.master.controllers.proxy.quoting import Unfit
 from orchestr8.master.controllers.routes.model import Listener, Rule
 
 _ANY_LISTENER = Listener(port=80)
 
 
+@lru_cache(maxsize=CACHED)
 def rule_problem(rule: Rule) -> str:
     """Return why a match of ``rule`` is left out or answered with 500, or ""."""
     try:

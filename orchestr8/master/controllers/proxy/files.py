@@ -9,6 +9,8 @@ from orchestr8.master.controllers.proxy.quoting import Unfit
 from orchestr8.master.controllers.routes.model import Certificate
 from orchestr8.pki import brought
 
+CACHED = 8192  # of what is worked out for a rule: a change leaves most as they are
+
 
 def digest(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:24]
@@ -30,6 +32,10 @@ class Files:
         self.sections[name] = section_text(f"{kind} {name}", lines)
         return name
 
+    def update(self, other: Files) -> None:
+        self.texts |= other.texts
+        self.sections |= other.sections
+
     def file(self, suffix: str, lines: Iterable[str]) -> str:
         text = "".join(f"{line}\n" for line in lines)
         name = f"{digest(text)}.{suffix}"
@@ -37,7 +43,7 @@ class Files:
         return name
 
     def certificate(self, certificate: Certificate) -> str:
-        return self.file("pem", (certificate.chain, certificate.key))
+        return self.file("pem", (certificate.key, certificate.chain))  # OpenSSL finds the key sooner
 
     def authorities(self, pem: str) -> str:
         if not (readable := brought.authorities(pem)):

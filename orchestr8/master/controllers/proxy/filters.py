@@ -6,7 +6,15 @@ from collections.abc import Iterator
 
 from orchestr8.master.controllers.proxy import quoting
 from orchestr8.master.controllers.proxy.files import Files, digest
-from orchestr8.master.controllers.routes.model import Access, Cors, HeaderChanges, Listener, Match, PathChange, Redirect
+from orchestr8.master.controllers.routes.model import (
+    AccessRules,
+    Cors,
+    HeaderChanges,
+    Listener,
+    Match,
+    PathChange,
+    Redirect,
+)
 
 REQUEST, RESPONSE = "http-request", "http-after-response"  # the latter also sees the proxy's own answers
 RATES = "rates"
@@ -39,13 +47,13 @@ def header_lines(when: str, changes: HeaderChanges, condition: str = "") -> Iter
         yield f"{when} del-header {quoting.changed_header(name)}{condition}"
 
 
-def address_lines(access: Access, files: Files) -> Iterator[str]:
+def address_lines(access: AccessRules, files: Files) -> Iterator[str]:
     for word, networks in (("if", access.denied), ("unless", access.allowed)):
         if networks:
             yield answer(403, f" {word} {{ src -f {files.file('list', map(quoting.network, networks))} }}")
 
 
-def limit_lines(access: Access, files: Files) -> Iterator[str]:
+def limit_lines(access: AccessRules, files: Files) -> Iterator[str]:
     if access.requests_per_second is not None:
         burst = quoting.number(access.requests_per_second, 1, _INT_MAX // BURST_SECONDS) * BURST_SECONDS
         yield f"{REQUEST} track-sc0 src,concat(/{digest(access.counter)}) table {RATES}"

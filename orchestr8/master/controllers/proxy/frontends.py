@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 
 from orchestr8.master.controllers.proxy import backends, filters, matches, quoting, server_names
-from orchestr8.master.controllers.proxy.files import Files, section_text
+from orchestr8.master.controllers.proxy.files import CACHED, Files, section_text
 from orchestr8.master.controllers.proxy.filters import REQUEST
 from orchestr8.master.controllers.routes import order
-from orchestr8.master.controllers.routes.model import Host, Listener, Pairs
+from orchestr8.master.controllers.routes.model import HostPattern, Listener, Match, Pairs, Rule
 
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 _CONNECTION = "tcp-request content"
@@ -48,7 +49,7 @@ def port_sections(port: int, given: Sequence[Listener], challenges: Pairs, files
         yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http(sites, "https", files)])
 
 
-def _is_fit(host: Host) -> bool:
+def _is_fit(host: HostPattern) -> bool:
     return not host.name or quoting.is_host(host.name)
 
 
@@ -76,14 +77,25 @@ def _http(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[st
     yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
     found = matches.Matches()
     for number, site in enumerate(sites):
-        for rank, (match, rule) in enumerate(site.steps if site.listener.protocol != "TLS" else ()):
-            try:
-                lines = backends.http_lines(rule, match, site.listener, files)
-            except quoting.Unfit:
-                lines = [filters.answer(500)]
+        listener = site.listener
+        place = Listener(port=listener.port, protocol=listener.protocol, public_port=listener.public_port)
+        for rank, (match, rule) in enumerate(site.steps if listener.protocol != "TLS" else ()):
+            backend, its_files = _backend(rule, match, place)
+            files.update(its_files)
             with contextlib.suppress(quoting.Unfit):
-                found.add(number, rank, match, files.section("backend", lines))
+                found.add(number, rank, match, backend)
     yield from found.lines(files)
+
+
+@lru_cache(maxsize=CACHED)
+def _backend(rule: Rule, match: Match, listener: Listener) -> tuple[str, Files]:
+    """Return the name of the backend for a match, and its section with the files that it needs."""
+    files = Files()
+    try:
+        return files.section("backend", backends.http_lines(rule, match, listener, files)), files
+    except quoting.Unfit:
+        files = Files()
+        return files.section("backend", [filters.answer(500)]), files
 
 
 def _misdirected(sites: Sequence[order.Site], files: Files) -> Iterator[str]:

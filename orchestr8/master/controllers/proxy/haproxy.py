@@ -15,6 +15,7 @@ from orchestr8.master.controllers.routes.model import Listener, Routes
 
 MAIN_FILE = "haproxy.cfg"
 OLD_PROCESS_SECONDS = 24 * 3600  # what is open at a change may stay so long
+CONNECT_SECONDS = 5
 HEADER_BYTES_MAX = 32 * 1024  # all headers of a request or an answer
 _GLOBAL = (
     'stats socket "${RUN}/admin" mode 600 level admin expose-fd listeners',
@@ -42,7 +43,7 @@ _DEFAULTS = (
     "retries 3",
     "retry-on conn-failure empty-response",  # a pod that is just going is left for another one
     "option redispatch 1",
-    "timeout connect 5s",
+    f"timeout connect {CONNECT_SECONDS}s",
     "timeout http-request 30s",
     "timeout http-keep-alive 5m",
     "timeout client 1h",
@@ -67,8 +68,9 @@ def configuration(routes: Routes) -> dict[str, str]:
     ]
     verifies_clients = any(listener.client_certificates is not None for listener in routes.listeners)
     rates = f"stick-table type string len 72 size 100k expire 1m store gpc0,gpc0_rate({filters.BURST_SECONDS}s)"
+    scripts = [f"lua-load-per-thread {name}" for name in files.texts if name.endswith(".lua")]
     sections = [
-        section_text("global", (*_GLOBAL, *(_NO_RESUMING if verifies_clients else ()))),
+        section_text("global", (*_GLOBAL, *scripts, *(_NO_RESUMING if verifies_clients else ()))),
         section_text("defaults", _DEFAULTS),
         section_text("frontend idle", ['bind "unix@${RUN}/idle"']),  # HAProxy does not start without any
         *served,

@@ -48,6 +48,7 @@ SUPERVISOR = resources.files(__package__).joinpath(SUPERVISOR_KEY).read_bytes()
 _TEMPLATE = "orchestr8.io/ingress-template"  # annotation: hash of what the pod was made from
 _CRITICAL = "system-node-critical"
 _STOP_SECONDS = 15
+_REPLACE_SECONDS = 2  # its ports are closed meanwhile, and one WebSocket would use up any time
 
 
 class ProxySet(msgspec.Struct, frozen=True, kw_only=True):
@@ -112,7 +113,7 @@ def proxy_writes(
     broken = [pod for pod in stale if not pod.is_ready]
     others_serve = not writes and all(pod.is_ready and not pod.metadata.deletion_timestamp for pod in by_node.values())
     for pod in broken or (stale[:1] if others_serve else []):
-        writes += _removed(pod)
+        writes += _removed(pod, _REPLACE_SECONDS)
     return writes
 
 
@@ -168,5 +169,5 @@ def _template_of(pod: Pod) -> str:
     return pod.metadata.annotations.get(_TEMPLATE, "")
 
 
-def _removed(pod: Pod) -> list[Write]:
-    return [] if pod.metadata.deletion_timestamp is not None else [Remove(pod)]
+def _removed(pod: Pod, grace_seconds: int | None = None) -> list[Write]:
+    return [] if pod.metadata.deletion_timestamp is not None else [Remove(pod, grace_seconds)]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import gzip
 import io
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 import msgspec
@@ -17,15 +17,20 @@ from orchestr8.api.config import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.limits import KIB
 from orchestr8.master.controllers import ingress as names
-from orchestr8.master.controllers.proxy import backends, haproxy
+from orchestr8.master.controllers.proxy import backends, complaints, haproxy
 from orchestr8.master.controllers.proxy.files import digest
 from orchestr8.master.controllers.proxy.pods import SUPERVISOR, SUPERVISOR_KEY, ProxySet
-from orchestr8.master.controllers.routes.model import Routes
-from orchestr8.store.plan import Create, Remove, Update, Write
+from orchestr8.master.controllers.routes import room
+from orchestr8.master.controllers.routes.model import Listener, Routes
+from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
 from orchestr8.store.view import View
 
 CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
 VERSION_KEY, ARCHIVE_KEY = "version", "routes.tar.gz"
+NO_ROOM = (
+    f"the proxies' configuration is full ({CONFIG_BYTES_MAX // KIB} KiB), and this namespace has more than its share of"
+    " it: use fewer certificates, hosts or rules"
+)
 
 
 class TooLarge(Exception):
@@ -37,14 +42,37 @@ class TooLarge(Exception):
         super().__init__(self.message)
 
 
-def config_writes(view: View, proxies: ProxySet, routes: Routes | None) -> list[Write]:
-    """Return the write, if any, that gives ``proxies`` their routes; None removes the Secret. Raises TooLarge."""
-    return secret_writes(view, proxies.secret, config_data(routes) if routes is not None else None)
+class FittedConfiguration(msgspec.Struct, frozen=True):
+    """Holds the data of a Secret, and what there was no room for."""
+
+    data: dict[str, bytes]
+    left_out: frozenset[room.Holding]
+
+
+def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: Iterable[PlannedEvent]) -> Plan:
+    """Plan that ``proxies`` get their routes, and the ``events`` that are new. None removes the Secret.
+
+    Raises TooLarge if what belongs to no namespace does not fit.
+    """
+    marked = complaints.marked(events)
+    data = {**fitted(routes).data, complaints.TOLD_KEY: b"".join(marked)} if routes is not None else None
+    untold = complaints.untold(marked, view.get(Secret, names.NAMESPACE, proxies.secret))
+    return Plan(tuple(secret_writes(view, proxies.secret, data)), untold)
 
 
 @lru_cache(maxsize=4)  # most decisions, and `status`, find the routes as they were
-def config_data(routes: Routes) -> dict[str, bytes]:
-    return packed(haproxy.configuration(routes))
+def fitted(routes: Routes) -> FittedConfiguration:
+    data: dict[str, bytes] = {}
+
+    def fill(listeners: tuple[Listener, ...]) -> float:
+        data.update(packed(haproxy.configuration(msgspec.structs.replace(routes, listeners=listeners))))
+        return (sum(map(len, data.values())) + complaints.TOLD_BYTES_MAX) / CONFIG_BYTES_MAX
+
+    return FittedConfiguration(data, room.overflow(routes.listeners, fill))  # its last try is what stays
+
+
+def left_out(routes: Routes | None) -> frozenset[room.Holding]:
+    return fitted(routes).left_out if routes is not None else frozenset()
 
 
 def packed(files: Mapping[str, str]) -> dict[str, bytes]:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from orchestr8.master.controllers.proxy import quoting
 from orchestr8.master.controllers.proxy.files import Files
 from orchestr8.master.controllers.routes import order
-from orchestr8.master.controllers.routes.model import Certificate, Host, Listener
+from orchestr8.master.controllers.routes.model import Certificate, HostPattern, Listener
 from orchestr8.pki.brought import host_names
 
 _NAMES_IN_A_LINE = 200  # it may have 64 KiB
@@ -20,10 +20,10 @@ _NO_HANDSHAKE = "ssl-max-ver TLSv1.2 ciphers PSK-AES128-GCM-SHA256"  # it needs 
 _NO_NAME = "default.invalid"  # a line without names would be shown for all that its certificate has
 
 
-def bind_options(sites: Sequence[order.Site], listeners: dict[Host, Listener], files: Files) -> str:
+def bind_options(sites: Sequence[order.Site], listeners: dict[HostPattern, Listener], files: Files) -> str:
     """Return the options of the ``bind`` that ends TLS; "" if no listener has a certificate."""
     shown: dict[tuple[Certificate, str], list[str]] = defaultdict(list)
-    default = listeners.get(Host())
+    default = listeners.get(HostPattern())
     if default is not None and default.certificates:  # the first line is for all names that no other has
         shown[default.certificates[0], _options(default, files)].append(_NO_NAME)
     has_default = bool(shown)
@@ -50,7 +50,7 @@ def fitting(name: str, certificates: Sequence[Certificate]) -> list[Certificate]
     return []
 
 
-def _names(sites: Sequence[order.Site], listeners: dict[Host, Listener]) -> dict[str, Listener]:
+def _names(sites: Sequence[order.Site], listeners: dict[HostPattern, Listener]) -> dict[str, Listener]:
     names = {}
     for listener in listeners.values():
         for host in _hosts_in_certificates(listener):
@@ -62,10 +62,10 @@ def _names(sites: Sequence[order.Site], listeners: dict[Host, Listener]) -> dict
     return names
 
 
-def _hosts_in_certificates(listener: Listener) -> Iterator[Host]:
+def _hosts_in_certificates(listener: Listener) -> Iterator[HostPattern]:
     for certificate in listener.certificates if listener.host.name[:1] in ("", "*") else ():
         for name in filter(quoting.is_host, host_names(certificate.chain)):
-            yield Host(name, one_label=name.startswith("*"))
+            yield HostPattern(name, one_label=name.startswith("*"))
 
 
 def _options(listener: Listener, files: Files) -> str:

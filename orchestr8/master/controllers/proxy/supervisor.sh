@@ -13,12 +13,13 @@ export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
 look_seconds=${LOOK_SECONDS:-0.1}
 rest_seconds=${REST_SECONDS:-1}  # between two reloads
 looks_until_retry=50
+looks_until_update=${LOOKS_UNTIL_UPDATE:-600}
 old_processes_max=${OLD_PROCESSES_MAX:-100}
 authorities=/etc/ssl/certs/ca-certificates.crt
 [[ $ADDRESS == 0.0.0.0 && -e /proc/net/if_inet6 ]] && export IPV6=1
 [[ -s $authorities ]] && export AUTHORITIES=$authorities
 
-current='' old=() tried='' refusal='' looks=0
+current='' old=() tried='' refusal='' looks=0 quiet_looks=0
 umask 077
 rm -f "$RUN/never"
 mkfifo "$RUN/never"
@@ -52,6 +53,15 @@ forget_ended() {
     old=("${running[@]}")
 }
 
+# Tells whether the program or a library that the current process runs has been replaced, as by `apt upgrade`.
+is_outdated() {
+    local line
+    while read -r line; do
+        [[ $line == *' r-xp '*' (deleted)' ]] && return 0
+    done <"/proc/$current/maps"
+    return 1
+}
+
 reload() {
     local why
     if cp "$config/routes.tar.gz" "$data/new.tar.gz" && start "$data/new.tar.gz"; then
@@ -77,6 +87,10 @@ until [[ $stopping ]]; do
         current='' tried=''
     fi
     forget_ended
+    if [[ $current && ! $refusal ]] && ((++quiet_looks % looks_until_update == 0)) && is_outdated; then
+        echo "proxy: HAProxy or a library of it has been updated"
+        tried=''
+    fi
     read -r version <"$config/version"
     # What is refused is tried again, since a port may have become free, and said again, since logs move on.
     if [[ $version != "$tried" ]] || { [[ $refusal ]] && ((++looks >= looks_until_retry)); }; then

@@ -17,7 +17,7 @@ from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master import settings
 from orchestr8.master.controllers import ingress as names
-from orchestr8.master.controllers.routes.model import Backend, BackendTls, Listener, Routes
+from orchestr8.master.controllers.routes.model import BackendTls, Listener, Routes, RuleBackend
 from orchestr8.store.view import View
 
 _SECURE = ("https", "HTTPS", "kubernetes.io/wss")
@@ -39,26 +39,26 @@ def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
     )
 
 
-def service_backend(view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False) -> Backend:
+def service_backend(view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False) -> RuleBackend:
     """Return the backend for a Service's port, given by number or name. ``endpoints``: dial its pods themselves."""
     service = view.get(Service, namespace, name)
     if service is None:
-        return Backend(problem=f"there is no service {namespace}/{name}")
+        return RuleBackend(problem=f"there is no service {namespace}/{name}")
     found = _port(service, port)
     if found is None:
-        return Backend(problem=f"service {namespace}/{name} has no port {port}")
+        return RuleBackend(problem=f"service {namespace}/{name} has no port {port}")
     tls = BackendTls() if found.app_protocol in _SECURE else None  # its pods' certificates are their own
     http2, spec = found.app_protocol == _CLEAR_HTTP2, service.spec
     if spec.type == "ExternalName":
         external = (spec.external_name or "").lower().removesuffix(".")
         if refused := _refused(view, external):
-            return Backend(problem=f"service {namespace}/{name} {refused}")
-        return Backend(external=(external, found.port), http2=http2, tls=tls and BackendTls(server_name=external))
+            return RuleBackend(problem=f"service {namespace}/{name} {refused}")
+        return RuleBackend(external=(external, found.port), http2=http2, tls=tls and BackendTls(server_name=external))
     if spec.cluster_ip and spec.cluster_ip != "None" and not endpoints:
-        return Backend(addresses=((spec.cluster_ip, found.port),), http2=http2, tls=tls)
+        return RuleBackend(addresses=((spec.cluster_ip, found.port),), http2=http2, tls=tls)
     addresses = _ready_endpoints(view, service, found)
     problem = "" if addresses else f"service {namespace}/{name} has no address and no ready endpoint"
-    return Backend(addresses=addresses, http2=http2, tls=tls, problem=problem)
+    return RuleBackend(addresses=addresses, http2=http2, tls=tls, problem=problem)
 
 
 def _refused(view: View, name: str) -> str:

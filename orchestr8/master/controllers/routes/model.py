@@ -20,7 +20,7 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True):
     pass
 
 
-class Host(_Part, frozen=True):
+class HostPattern(_Part, frozen=True):
     """Names hosts in lower case: "" all, ``a.example.com`` one, ``*.example.com`` those below.
 
     ``one_label``: the star stands for exactly one label, as in an Ingress; else for one or more, as in Gateway API.
@@ -102,7 +102,7 @@ class BasicAuth(_Part, frozen=True, kw_only=True):
     users: Pairs
 
 
-class Access(_Part, frozen=True, kw_only=True):
+class AccessRules(_Part, frozen=True, kw_only=True):
     """Says who may ask, and how much. ``allowed`` and ``denied`` are networks; no ``allowed``: all.
 
     ``requests_per_second`` counts for each client address on each node, together for rules of one ``counter``.
@@ -116,7 +116,7 @@ class Access(_Part, frozen=True, kw_only=True):
     counter: str = ""
 
 
-class Session(_Part, frozen=True, kw_only=True):
+class SessionCookie(_Part, frozen=True, kw_only=True):
     """Keeps a client with one address of the backends by a cookie, which without an age ends with the browser."""
 
     cookie: str
@@ -125,10 +125,14 @@ class Session(_Part, frozen=True, kw_only=True):
 
 
 class Timeouts(_Part, frozen=True, kw_only=True):
-    """Bounds the wait for a connection, and a backend's silence (504). None: the proxy's own; 0: no bound."""
+    """Bounds the wait for a connection, and a backend's silence (504). None: the proxy's own; 0: no bound.
+
+    Nothing of an exchange is passed on after ``total_seconds``.
+    """
 
     connect_seconds: float | None = None
     silence_seconds: float | None = None
+    total_seconds: float = 0
 
 
 class BackendTls(_Part, frozen=True, kw_only=True):
@@ -142,7 +146,7 @@ class BackendTls(_Part, frozen=True, kw_only=True):
     client_certificate: Certificate | None = None
 
 
-class Backend(_Part, frozen=True, kw_only=True):
+class RuleBackend(_Part, frozen=True, kw_only=True):
     """Takes ``weight`` shares of a rule's requests, at ``addresses`` (IP address and port) or at ``external``.
 
     ``external``: name and port outside the cluster, looked up by the proxy. With neither, its share is answered with
@@ -163,21 +167,22 @@ class Backend(_Part, frozen=True, kw_only=True):
 class Rule(_Part, frozen=True, kw_only=True):
     """Serves what any of its matches asks for: by ``redirect``, by its backends, or without any weight with 500.
 
-    ``grpc``: the proxy's own failures are answered as gRPC's UNAVAILABLE.
+    ``grpc``: the proxy's own failures are answered as gRPC's UNAVAILABLE. ``namespace``: whose it is.
     """
 
     matches: tuple[Match, ...] = (Match(),)
-    backends: tuple[Backend, ...] = ()
+    backends: tuple[RuleBackend, ...] = ()
     request_headers: HeaderChanges = HeaderChanges()
     response_headers: HeaderChanges = HeaderChanges()
     redirect: Redirect | None = None
     rewrite_host: str = ""
     rewrite_path: PathChange | None = None
     cors: Cors | None = None
-    access: Access = Access()
-    session: Session | None = None
+    access: AccessRules = AccessRules()
+    session: SessionCookie | None = None
     timeouts: Timeouts = Timeouts()
     grpc: bool = False
+    namespace: str = ""
 
 
 class VirtualHost(_Part, frozen=True, kw_only=True):
@@ -187,7 +192,7 @@ class VirtualHost(_Part, frozen=True, kw_only=True):
     for TLS only the backends of the first rule count.
     """
 
-    host: Host = Host()
+    host: HostPattern = HostPattern()
     rules: tuple[Rule, ...] = ()
     default: Rule | None = None
     since: str = ""
@@ -205,16 +210,18 @@ class Listener(_Part, frozen=True, kw_only=True):
 
     HTTPS and TLS may share a port. TLS without certificates is passed through, with them it ends here.
     ``misdirected``: a request that came by the server name of another listener is answered with 421.
+    ``namespace``: whose it is.
     """
 
     port: int
     protocol: Literal["HTTP", "HTTPS", "TLS"] = "HTTP"
-    host: Host = Host()
+    host: HostPattern = HostPattern()
     virtual_hosts: tuple[VirtualHost, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     client_certificates: ClientCertificates | None = None
     public_port: int | None = None
     misdirected: bool = False
+    namespace: str = ""
 
 
 class Routes(_Part, frozen=True, kw_only=True):

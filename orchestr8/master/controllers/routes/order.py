@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from orchestr8.master.controllers.routes.model import Host, Listener, Match, Rule, VirtualHost
+from orchestr8.master.controllers.routes.model import HostPattern, Listener, Match, Rule, VirtualHost
 
 _PATH_TYPES = ("Exact", "Regex", "Prefix")
 _EVERYTHING = Match()
@@ -22,12 +22,12 @@ _EVERYTHING = Match()
 class Site(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what serves the names of ``host`` that no more specific site has: the first of ``steps`` that matches."""
 
-    host: Host
+    host: HostPattern
     listener: Listener
     steps: tuple[tuple[Match, Rule], ...]
 
 
-def covering(host: Host) -> Iterator[Host]:
+def covering(host: HostPattern) -> Iterator[HostPattern]:
     """Yield ``host`` and all that cover it, the most specific first."""
     yield host
     if not host.name:
@@ -36,27 +36,27 @@ def covering(host: Host) -> Iterator[Host]:
     for start in range(1, len(labels)):
         wildcard = ".".join(("*", *labels[start:]))
         if start == 1 and labels[0] != "*":
-            yield Host(wildcard, one_label=True)
-        if Host(wildcard) != host:
-            yield Host(wildcard)
-    yield Host()
+            yield HostPattern(wildcard, one_label=True)
+        if HostPattern(wildcard) != host:
+            yield HostPattern(wildcard)
+    yield HostPattern()
 
 
-def by_host(listeners: Iterable[Listener]) -> dict[Host, Listener]:
+def by_host(listeners: Iterable[Listener]) -> dict[HostPattern, Listener]:
     """Return the listeners of one port by their hosts; of two for one host the first."""
-    found: dict[Host, Listener] = {}
+    found: dict[HostPattern, Listener] = {}
     for listener in listeners:
         found.setdefault(listener.host, listener)
     return found
 
 
-def listener_for(host: Host, listeners: dict[Host, Listener]) -> Listener | None:
+def listener_for(host: HostPattern, listeners: dict[HostPattern, Listener]) -> Listener | None:
     return next((listeners[each] for each in covering(host) if each in listeners), None)
 
 
-def sites(listeners: dict[Host, Listener]) -> list[Site]:
+def sites(listeners: dict[HostPattern, Listener]) -> list[Site]:
     """Return a site for each host that the listeners of one port or their virtual hosts name."""
-    virtual: dict[tuple[Host, Host], list[VirtualHost]] = defaultdict(list)
+    virtual: dict[tuple[HostPattern, HostPattern], list[VirtualHost]] = defaultdict(list)
     for listener in listeners.values():
         for each in listener.virtual_hosts:
             virtual[listener.host, each.host].append(each)

@@ -1,9 +1,9 @@
 """Makes images of this host's own files, so that the ingress proxy and the example need no registry. Blocking.
 
-The proxy's image holds the program of the Debian package ``haproxy`` (or ``caddy``), the few programs that its
-supervisor needs, the libraries that they are linked to, and the authorities that the host trusts. The image of the
-example that `orchestr8 example` prints is made of the Python that runs this worker: a web server that says who answers,
-a shell, and a few programs to look around with.
+HAProxy's image is empty but for links into ``/usr``: its container sees the host's (``pods/container_spec.py``), and so
+each update of a package. Caddy's holds the program, the libraries that it is linked to, and the authorities that the
+host trusts. The image of the example that `orchestr8 example` prints is made of the Python that runs this worker: a web
+server that says who answers, a shell, and a few programs to look around with.
 
 An archive is what ``podman load`` takes, and the same whenever the files are the same. Source: the docker-archive
 format, OCI image specification 1.0 (configuration).
@@ -30,9 +30,9 @@ _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 _LINKER_SECONDS = 10
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
-_PROXY_FOLDERS = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc")
+_PROXY_FOLDERS = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
 CADDY, HAPROXY = "/usr/bin/caddy", "/usr/sbin/haproxy"
-_SUPERVISOR_TOOLS = ("bash", "cp", "gzip", "mkdir", "mkfifo", "mv", "rm", "sync", "tar")
+_MERGED_INTO_USR = ("bin", "lib", "lib64", "sbin")
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
 _PYTHON_SECONDS = 30
 _TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname", "readlink")
@@ -78,10 +78,11 @@ def image_archive(
     *,
     folders: Iterable[str] = (),
     texts: Mapping[str, str] | None = None,
+    links: Mapping[str, str] | None = None,
 ) -> bytes:
     """Make the archive of an image. ``files`` keep their paths; ``folders`` are empty, ``texts`` are small files made
-    here. Raises OSError."""
-    layer = _layer(dict.fromkeys(files), folders, texts or {})
+    here, ``links`` are symbolic. Raises OSError."""
+    layer = _layer(dict.fromkeys(files), folders, texts or {}, links or {})
     described = {
         "architecture": _OCI_ARCHITECTURES.get(platform.machine(), platform.machine()),
         "os": "linux",
@@ -106,12 +107,16 @@ def linked_libraries(program: str | Path) -> list[Path]:
     return [Path(path) for path in dict.fromkeys(paths) if not path.endswith(":")]
 
 
-def _layer(files: Iterable[Path], folders: Iterable[str], texts: Mapping[str, str]) -> bytes:
+def _layer(files: Iterable[Path], folders: Iterable[str], texts: Mapping[str, str], links: Mapping[str, str]) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", dereference=True) as tar:
         for folder in folders:
             member = tarfile.TarInfo(folder)
             member.type, member.mode = tarfile.DIRTYPE, 0o755
+            tar.addfile(member)
+        for name, target in links.items():
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname = tarfile.SYMTYPE, target
             tar.addfile(member)
         for name, text in texts.items():
             _add(tar, name, text.encode())
@@ -139,11 +144,11 @@ def proxy_image(reference: str, program: str) -> bytes | None:
     subprocess.SubprocessError."""
     if shutil.which(program) is None:
         return None
-    tools = [Path(shutil.which(name, path="/bin:/usr/bin") or f"/bin/{name}") for name in _SUPERVISOR_TOOLS]
-    programs = [Path(program), *(tools if program == HAPROXY else ())]
-    authorities = [_AUTHORITIES] if _AUTHORITIES.exists() else []
-    files = [*programs, *(library for each in programs for library in linked_libraries(each)), *authorities]
     configuration = {"Entrypoint": [program], "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]}
+    if program == HAPROXY:
+        links = {name: f"usr/{name}" for name in _MERGED_INTO_USR}
+        return image_archive(reference, configuration, (), folders=_PROXY_FOLDERS, links=links)
+    files = [Path(program), *linked_libraries(program), *([_AUTHORITIES] if _AUTHORITIES.exists() else [])]
     return image_archive(reference, configuration, files, folders=_PROXY_FOLDERS)
 
 

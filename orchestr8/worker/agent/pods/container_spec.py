@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from orchestr8.api import quantity
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
@@ -29,6 +30,8 @@ _CPU_MILLIS_MIN = 10  # the kernel's shortest quota is 1 ms of each 100
 _OOM_SCORE_GUARANTEED = -997
 _OOM_SCORE_BEST_EFFORT = 1000
 _NOTHING = ResourceRequirements()
+# The proxy runs the host's own HAProxy. These are no volumes of its pod, which hostPathPrefixes could forbid.
+_OF_THE_PROXY = tuple(Mount(source=path, target=path, read_only=True) for path in ("/usr", "/etc/ssl/certs"))
 
 
 def container_spec(
@@ -61,7 +64,7 @@ def container_spec(
         args=expand_all(container.args, environment),
         env=environment,
         working_dir=container.working_dir or "",
-        mounts=tuple(mounts),
+        mounts=(*mounts, *(_OF_THE_PROXY if _is_proxy(pod, container) else ())),
         limits=limits_of(pod, container),
         pids_limit=ground.defaults.pids_limit,
         log_file_bytes=quantity.memory_bytes(nodes.container_log_max_size or _LOG_FILE),
@@ -76,6 +79,10 @@ def container_spec(
         devices=tuple(devices),
         labels=labels or {},
     )
+
+
+def _is_proxy(pod: Pod, container: Container) -> bool:
+    return container.image == HAPROXY_IMAGE and pod.metadata.namespace == "kube-system"
 
 
 def _check_supported(pod: Pod, container: Container) -> None:

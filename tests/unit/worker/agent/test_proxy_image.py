@@ -7,8 +7,11 @@ import io
 import json
 import tarfile
 
+import pytest
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Container, PodStatus
 from orchestr8.worker.agent.host import own_images
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -37,6 +40,22 @@ def test_it_holds_the_program_its_libraries_and_nothing_that_depends_on_when_it_
 
 def test_without_the_package_there_is_none() -> None:
     assert own_images.proxy_image("localhost/p:1", "/usr/bin/no-such-program") is None
+
+
+@pytest.mark.parametrize(("namespace", "mounted"), [("kube-system", ["/usr", "/etc/ssl/certs"]), ("default", [])])
+async def test_only_the_clusters_own_proxy_sees_the_hosts_programs(namespace, mounted, autojump_clock) -> None:
+    async with world(agent=False) as w:
+
+        async def making(reference: str) -> bytes | None:
+            return own_images.proxy_image(reference, PROGRAM)
+
+        w.host.own_image = making  # type: ignore[method-assign]
+        await w.start_agent()
+        made = pod(containers=(Container(name="main", image=HAPROXY_IMAGE, image_pull_policy="Never"),))
+        w.cluster.put(with_metadata(made, namespace=namespace))
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        (spec,) = (each.spec for each in w.runtime._containers.values())
+        assert [each.source for each in spec.mounts if each.source == each.target and each.read_only] == mounted
 
 
 async def test_a_pod_whose_image_the_node_cannot_make_says_what_to_install(autojump_clock: MockClock) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import http.client
+from contextlib import closing
+
 import pytest
 import websocket
 
@@ -148,6 +151,21 @@ def test_a_backend_that_is_too_slow_gives_504(lab, field):
     lab.apply(gateway(), route(*(rule("v1", path, timeouts={field: limit}) for path, limit in limits.items())))
     assert lab.reaches("/short", headers={"x-echo-delay": "15"}) == "504"
     assert lab.reaches("/long", "/none", headers={"x-echo-delay": "0.1"}) == "v1 v1"
+
+
+def test_an_exchange_that_is_never_silent_ends_at_its_timeout_too_but_a_websocket_does_not(lab):
+    lab.apply(gateway(), route(rule("v1", timeouts={"request": "300ms"})))
+    port = lab.port()
+    with closing(websocket.create_connection("ws://any.test/", socket=lab.proxy.connect(port))) as opened:
+        with lab.proxy.connect(port) as peer, http.client.HTTPResponse(peer) as answer:
+            peer.sendall(b"POST /stream HTTP/1.1\r\nHost: any.test\r\nTransfer-Encoding: chunked\r\n\r\n")
+            answer.begin()
+            with pytest.raises((ConnectionError, http.client.IncompleteRead)):
+                for _ in range(200_000):
+                    peer.sendall(b"1\r\nx\r\n")
+                    assert answer.read(1) == b"x"
+        opened.send("later")
+        assert (answer.status, opened.recv()) == (200, "later")
 
 
 @conformance("HTTPRouteCORS")

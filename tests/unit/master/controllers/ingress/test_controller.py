@@ -86,6 +86,7 @@ def test_a_node_that_is_gone_or_a_proxy_that_failed_is_cleared_away() -> None:
 def test_proxies_with_an_old_template_are_replaced_one_after_the_other() -> None:
     made = plan(settings(httpPort=81), running("w1"), running("w2"), *NODES)
     assert removed(made) == ["ingress-w1"]
+    assert [write.grace_period_seconds for write in made.writes if isinstance(write, Remove)] == [2]
     made = plan(settings(httpPort=81), running("w1", http_port=81, ready=False), running("w2"), *NODES)
     assert removed(made) == []
 

@@ -6,7 +6,15 @@ import datetime as dt
 
 from cryptography import x509
 
-from orchestr8.master.controllers.routes.model import Backend, Certificate, Host, Listener, Match, Rule, VirtualHost
+from orchestr8.master.controllers.routes.model import (
+    Certificate,
+    HostPattern,
+    Listener,
+    Match,
+    Rule,
+    RuleBackend,
+    VirtualHost,
+)
 from orchestr8.pki import ca, certificates
 
 HTTP, HTTPS = 8080, 8443
@@ -34,8 +42,8 @@ def shown(proxy, server_name: str, port: int = HTTPS) -> str:
 
 
 def to(address, path: str = "/", **more) -> Rule:
-    return Rule(**{"matches": (Match(path=path),), "backends": (Backend(addresses=(address,)),), **more})
+    return Rule(**{"matches": (Match(path=path),), "backends": (RuleBackend(addresses=(address,)),), **more})
 
 
 def listener(*rules: Rule, host: str = "", port: int = HTTP, **more) -> Listener:
-    return Listener(port=port, host=Host(host), virtual_hosts=(VirtualHost(rules=rules),), **more)
+    return Listener(port=port, host=HostPattern(host), virtual_hosts=(VirtualHost(rules=rules),), **more)

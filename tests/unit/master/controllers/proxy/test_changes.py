@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import os
+import shutil
 import signal
 import socket
 import threading
@@ -14,7 +15,7 @@ import pytest
 import websocket
 
 from orchestr8.master.controllers.proxy import haproxy
-from orchestr8.master.controllers.routes.model import Backend, Match, Routes, Rule
+from orchestr8.master.controllers.routes.model import Match, Routes, Rule, RuleBackend
 from orchestr8.master.problems.proxies import last_verdict
 from tests.cluster.api import until
 from tests.haproxy import Http2Stream, running_proxy
@@ -45,7 +46,7 @@ def is_running(pid: int) -> bool:
 
 
 def test_what_is_open_lives_through_changes_of_routes_certificates_and_backends(proxy, echoes):
-    h2c = Backend(addresses=(echoes.start("grpc", http2=True),), http2=True)
+    h2c = RuleBackend(addresses=(echoes.start("grpc", http2=True),), http2=True)
     proxy.serve(routes(echoes.start("v0"), Rule(matches=(Match(method="PUT"),), backends=(h2c,)), name="v0"))
     first, sockets = proxy.pid, [open_websocket(proxy, port) for port in (HTTP, HTTPS)]
     with proxy.connect(HTTP) as download, proxy.connect(HTTPS, "h.com", tls=True, http2=True) as peer:
@@ -106,7 +107,7 @@ def test_a_request_that_a_leaving_pod_drops_is_sent_to_another_unless_that_may_d
 
     with socket.create_server(("127.0.0.1", 0)) as leaving:
         threading.Thread(target=drop_all, args=(leaving,), daemon=True).start()
-        pods = Backend(addresses=(leaving.getsockname(), echoes.start("staying")))
+        pods = RuleBackend(addresses=(leaving.getsockname(), echoes.start("staying")))
         proxy.serve(Routes(listeners=(listener(Rule(backends=(pods,))),)))
         assert {proxy.ask(HTTP, "h.com").backend for _ in range(4)} == {"staying"}
         assert {proxy.ask(HTTP, "h.com", method="POST").status for _ in range(4)} == {200, 502}
@@ -128,6 +129,23 @@ def test_old_processes_end_after_their_time_or_when_there_are_too_many(tmp_path,
         assert sockets[3].sock.recv(1) == b""
         for each in sockets:
             each.shutdown()
+
+
+def test_an_update_of_the_package_is_served_by_a_new_process_and_breaks_nothing(tmp_path, echoes):
+    def install():
+        shutil.copy("/usr/sbin/haproxy", tmp_path / "unpacked")
+        (tmp_path / "unpacked").rename(tmp_path / "haproxy")
+
+    install()
+    with running_proxy(tmp_path, PATH=f"{tmp_path}:/usr/bin", LOOKS_UNTIL_UPDATE="1") as proxy:
+        proxy.serve(routes(echoes.start("a")))
+        first, opened = proxy.pid, open_websocket(proxy)
+        assert "updated" not in proxy.log
+        install()
+        until("it serves anew", lambda: proxy.log.count("proxy: serves"), holds=lambda count: count == 2)
+        assert proxy.pid != first and os.readlink(f"/proc/{proxy.pid}/exe") == str(tmp_path / "haproxy")
+        assert (echoed(opened, "still"), proxy.ask(HTTP, "h.com").backend) == ("still", "a")
+        opened.shutdown()
 
 
 def test_after_a_reload_the_supervisor_rests_before_the_next(tmp_path, echoes):

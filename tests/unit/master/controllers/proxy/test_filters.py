@@ -14,8 +14,7 @@ import dns.rrset
 import pytest
 
 from orchestr8.master.controllers.routes.model import (
-    Access,
-    Backend,
+    AccessRules,
     BackendTls,
     BasicAuth,
     Cors,
@@ -25,7 +24,8 @@ from orchestr8.master.controllers.routes.model import (
     Redirect,
     Routes,
     Rule,
-    Session,
+    RuleBackend,
+    SessionCookie,
     Timeouts,
 )
 from orchestr8.pki import ca
@@ -124,9 +124,11 @@ def test_requests_are_shared_by_weight_and_a_missing_backend_fails_only_its_shar
     marked = HeaderChanges(set=(("x-mark", "b"),))
     ask = serve(
         proxy,
-        shared("/w", Backend(addresses=(a,), weight=3), Backend(addresses=(b,)), Backend(status=500, weight=0)),
-        shared("/half", Backend(addresses=(a,)), Backend(status=500)),
-        shared("/own", Backend(addresses=(a,)), Backend(addresses=(b,), request_headers=marked)),
+        shared(
+            "/w", RuleBackend(addresses=(a,), weight=3), RuleBackend(addresses=(b,)), RuleBackend(status=500, weight=0)
+        ),
+        shared("/half", RuleBackend(addresses=(a,)), RuleBackend(status=500)),
+        shared("/own", RuleBackend(addresses=(a,)), RuleBackend(addresses=(b,), request_headers=marked)),
         shared("/none"),
     )
     weighted = Counter(ask("/w").backend for _ in range(100))
@@ -138,8 +140,8 @@ def test_requests_are_shared_by_weight_and_a_missing_backend_fails_only_its_shar
 
 
 def test_a_session_stays_with_its_address(proxy, a, b):
-    session = Session(cookie="route", max_age_seconds=60, path="/app")
-    ask = serve(proxy, Rule(backends=(Backend(addresses=(a, b)),), session=session))
+    session = SessionCookie(cookie="route", max_age_seconds=60, path="/app")
+    ask = serve(proxy, Rule(backends=(RuleBackend(addresses=(a, b)),), session=session))
     first = ask()
     cookie, *attributes = first.headers["set-cookie"].split("; ")
     assert {"Max-Age=60", "Path=/app", "HttpOnly"} <= set(attributes)
@@ -177,12 +179,12 @@ def test_access_is_bounded_by_address_password_size_and_rate_however_the_path_is
     ask = serve(
         proxy,
         to(a),
-        to(a, "/admin", access=Access(basic_auth=auth)),
-        to(a, "/inside", access=Access(allowed=("10.0.0.0/8", "fd00::/8"))),
-        to(a, "/here", access=Access(allowed=("127.0.0.0/8",))),
-        to(a, "/others", access=Access(denied=("127.0.0.1",))),
-        to(a, "/small", access=Access(body_bytes_max=3)),
-        to(a, "/slow", access=Access(requests_per_second=1, counter="shop/web")),
+        to(a, "/admin", access=AccessRules(basic_auth=auth)),
+        to(a, "/inside", access=AccessRules(allowed=("10.0.0.0/8", "fd00::/8"))),
+        to(a, "/here", access=AccessRules(allowed=("127.0.0.0/8",))),
+        to(a, "/others", access=AccessRules(denied=("127.0.0.1",))),
+        to(a, "/small", access=AccessRules(body_bytes_max=3)),
+        to(a, "/slow", access=AccessRules(requests_per_second=1, counter="shop/web")),
     )
     for path in ("/admin", "/%61dmin", "//admin/", "/x/../admin", "/./admin", "/admin%2Fx"):
         assert (path, ask(path).status) == (path, 401)
@@ -200,12 +202,12 @@ def test_backends_are_spoken_to_in_their_protocol_and_verified_where_asked(proxy
     demanding = echoes.start("demanding", tls=certificate("b.com"), clients=TRUST)
 
     def tls(path, address=secure, **how):
-        return Rule(matches=(Match(path=path),), backends=(Backend(addresses=(address,), tls=BackendTls(**how)),))
+        return Rule(matches=(Match(path=path),), backends=(RuleBackend(addresses=(address,), tls=BackendTls(**how)),))
 
     ask = serve(
         proxy,
-        Rule(backends=(Backend(addresses=(echoes.start("h2c", http2=True),), http2=True),), grpc=True),
-        Rule(matches=(Match(path="/gone"),), backends=(Backend(status=500),), grpc=True),
+        Rule(backends=(RuleBackend(addresses=(echoes.start("h2c", http2=True),), http2=True),), grpc=True),
+        Rule(matches=(Match(path="/gone"),), backends=(RuleBackend(status=500),), grpc=True),
         tls("/any"),
         tls("/h2", echoes.start("h2", tls=certificate("b.com"), http2=True)),
         tls("/verified", server_name="b.com", authorities=TRUST),
@@ -236,7 +238,7 @@ def test_a_name_outside_is_not_dialled_once_it_leads_to_a_forbidden_address(prox
             server.sendto(response.to_wire(), asked[1])
 
     def outside(name, *more):
-        backends = (Backend(external=(f"{name}.example", port)), *more)
+        backends = (RuleBackend(external=(f"{name}.example", port)), *more)
         return Rule(matches=(Match(path=f"/{name}{len(more) or ''}"),), backends=backends)
 
     with socket.socket(type=socket.SOCK_DGRAM) as server:
@@ -244,7 +246,12 @@ def test_a_name_outside_is_not_dialled_once_it_leads_to_a_forbidden_address(prox
         serving = threading.Thread(target=answer, args=(server,))
         serving.start()
         try:
-            rules = (outside("good"), outside("turning"), outside("unknown"), outside("good", Backend(addresses=(a,))))
+            rules = (
+                outside("good"),
+                outside("turning"),
+                outside("unknown"),
+                outside("good", RuleBackend(addresses=(a,))),
+            )
             ask = serve(proxy, *rules, forbidden=("127.78.0.0/16",))
             known["turning.example."] = forbidden  # after the proxy has got its configuration
             assert [ask(path).status for path in ("/good", "/turning", "/unknown")] == [200, 503, 503]

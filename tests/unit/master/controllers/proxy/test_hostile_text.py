@@ -42,19 +42,21 @@ def full_rules(address) -> list[m.Rule]:
     full = m.Rule(
         matches=(m.Match(path="/a", method="GET", headers=values, query=values), m.Match(path="/b", path_type="Exact")),
         backends=(
-            m.Backend(addresses=(address,), tls=tls, request_headers=changes, response_headers=changes),
-            m.Backend(external=("out.example", 80)),
+            m.RuleBackend(addresses=(address,), tls=tls, request_headers=changes, response_headers=changes),
+            m.RuleBackend(external=("out.example", 80)),
         ),
         request_headers=changes,
         response_headers=changes,
         rewrite_host="a.com",
         rewrite_path=m.PathChange(kind="Prefix", value="/x"),
         cors=m.Cors(origins=("https://a.com",), methods=("GET",), headers=("a",), expose=("b",)),
-        access=m.Access(allowed=("10.0.0.0/8",), denied=("10.0.0.1",), basic_auth=auth, requests_per_second=1),
-        session=m.Session(cookie="c", path="/p"),
+        access=m.AccessRules(allowed=("10.0.0.0/8",), denied=("10.0.0.1",), basic_auth=auth, requests_per_second=1),
+        session=m.SessionCookie(cookie="c", path="/p"),
     )
     redirect = m.Redirect(scheme="https", host="a.com", path=m.PathChange(kind="Full", value="/x"))
-    by_regex = m.Rule(matches=(m.Match(path="/(a)", path_type="Regex"),), backends=(m.Backend(addresses=(address,)),))
+    by_regex = m.Rule(
+        matches=(m.Match(path="/(a)", path_type="Regex"),), backends=(m.RuleBackend(addresses=(address,)),)
+    )
     return [full, m.Rule(redirect=redirect), replace(by_regex, rewrite_path=m.PathChange(kind="Regex", value="/$1"))]
 
 
@@ -94,7 +96,7 @@ def test_text_that_is_taken_arrives_and_matches_as_it_was_written(proxy, echoes,
     rules = {}
     for text in (*WHOLE, *PIECES, *(hostile(chance) for _ in range(200))):
         text = text.strip(" ")  # as HTTP does
-        name = text if text.isascii() and not rule_problem(to(echo, session=m.Session(cookie=text))) else "x-name"
+        name = text if text.isascii() and not rule_problem(to(echo, session=m.SessionCookie(cookie=text))) else "x-name"
         value = (m.ValueMatch(name=name, value=text),)
         path = "/p" + quote(text.replace("/", ""), errors="replace")
         rule = to(

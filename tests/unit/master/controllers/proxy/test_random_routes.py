@@ -9,7 +9,7 @@ import re
 import pytest
 
 from orchestr8.master.controllers.routes.model import (
-    Host,
+    HostPattern,
     Listener,
     Match,
     Redirect,
@@ -21,12 +21,12 @@ from orchestr8.master.controllers.routes.model import (
 from tests.unit.master.controllers.proxy.routes import HTTP
 
 HOSTS = [
-    Host(),
-    Host("a.x.com"),
-    Host("b.a.x.com"),
-    Host("*.x.com"),
-    Host("*.x.com", one_label=True),
-    Host("*.a.x.com"),
+    HostPattern(),
+    HostPattern("a.x.com"),
+    HostPattern("b.a.x.com"),
+    HostPattern("*.x.com"),
+    HostPattern("*.x.com", one_label=True),
+    HostPattern("*.a.x.com"),
 ]
 ASKED_HOSTS = ["a.x.com", "A.X.com:8080", "b.a.x.com", "c.a.x.com", "c.x.com", "d.c.x.com", "x.com", "ax.com", "y.org"]
 PATHS = ["/", "/a", "/a/", "/ab", "/a/b", "/a/b/", "/a/b/c", "/A", "/b", "/a%20b"]
@@ -54,7 +54,7 @@ def random_listeners(chance: random.Random, port: int) -> list[Listener]:
         matches = tuple(random_match(chance) for _ in range(chance.randint(1, 2)))
         return Rule(matches=matches, redirect=Redirect(host=f"rule{next(numbers)}"))
 
-    def virtual(host: Host) -> VirtualHost:
+    def virtual(host: HostPattern) -> VirtualHost:
         rules = tuple(rule() for _ in range(chance.randrange(6)))
         return VirtualHost(host=host, rules=rules, default=rule() if chance.random() < 0.15 else None)
 
@@ -65,7 +65,7 @@ def random_listeners(chance: random.Random, port: int) -> list[Listener]:
 
 
 def covering(candidates, name: str) -> list:
-    def covers(host: Host) -> bool:
+    def covers(host: HostPattern) -> bool:
         star = "[^.]+" if host.one_label else ".+"
         return not host.name or re.fullmatch(re.escape(host.name).replace(r"\*", star), name) is not None
 

@@ -1,0 +1,68 @@
+"""Who loses what when the proxies' configuration is full."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from orchestr8.master.controllers.proxy import secret
+from orchestr8.master.problems.proxies import ingress_problems
+from tests.unit.master.controllers.gateway.lab import POOL
+from tests.unit.master.controllers.gateway.manifests import ALL, gateway, ingress, listener, route, rule
+
+ROOM_BYTES = 40_000  # of which some 12,000 are left for routes
+
+
+@pytest.fixture(autouse=True)
+def little_room(monkeypatch):
+    monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", ROOM_BYTES)
+    yield
+    secret.fitted.cache_clear()
+
+
+def heavy(number):
+    """Return five paths, which take some 2,600 bytes when compressed."""
+    return [f"/{random.Random(5 * number + each).randbytes(450).hex()}" for each in range(5)]
+
+
+def heavy_route(number):
+    return route(rule("far", *heavy(number), "/"), name=f"other/big-{number}", hostnames=[f"big-{number}.test"])
+
+
+def heavy_ingress(number, host=""):
+    made = ingress(f"other/big-{number}", host or f"big-{number}.test", "far")
+    paths = made["spec"]["rules"][0]["http"]["paths"]
+    paths += [{**paths[0], "path": each} for each in heavy(number)]
+    return made
+
+
+def told(lab):
+    return [each.regarding.metadata.name for each in lab.events if each.reason == "TooMuch"]
+
+
+@pytest.mark.parametrize("pools", [POOL, {}], ids=["own address", "on the nodes"])
+def test_a_namespace_that_fills_the_configuration_loses_its_newest_routes_and_others_go_on_changing(lab, pools):
+    port = 80 if pools else 8088
+    lab.configure(gateway={"enabled": True}, loadBalancer=pools, ingress={"httpPort": 8088})
+    lab.apply(gateway(listener(port=port, allowedRoutes=ALL)), *map(heavy_route, range(8)))
+    lab.apply(route(rule("v1"), hostnames=["late.test"]))
+    *big, late = lab.reaches(*(f"big-{number}.test" for number in range(8)), "late.test", port=port).split()
+    kept = big.count("far")
+    assert (late, big) == ("v1", ["far"] * kept + ["404"] * (8 - kept)) and 3 <= kept < 8
+    assert sorted(told(lab)) == [f"big-{number}" for number in range(kept, 8)]
+    assert [each.hurts for each in ingress_problems(lab.view)] == ["namespace other"]
+    lab.delete("HTTPRoute", "other/big-0")
+    assert lab.reaches(f"big-{kept}.test", port=port) == "far"
+
+
+def test_so_it_is_with_ingresses_and_paths_on_the_host_of_another_cost_that_one_nothing(lab):
+    lab.configure(ingress={"enabled": True, "httpPort": 8088, "httpsPort": 8444})
+    lab.apply(ingress("shop", "shop.test", "v1"), *(heavy_ingress(number, "shop.test") for number in range(8)))
+    lab.apply(ingress("late", "late.test", "v2"))
+    assert lab.reaches("shop.test", f"shop.test{heavy(0)[0]}", "late.test", port=8088) == "v1 v1 v2"
+    assert sorted(told(lab)) == [f"big-{number}" for number in range(8)]
+    for number in range(1, 8):
+        lab.delete("Ingress", f"other/big-{number}")
+    assert lab.reaches(f"shop.test{heavy(0)[0]}", port=8088) == "far"
+    assert "TooMuch" not in {each.reason for each in ingress_problems(lab.view)}
