@@ -1,6 +1,7 @@
 """Test row 29: masters of the previous version and of this one together.
 
 They are upgraded and put back one by one under load; this version reads what the previous one has stored and backed up.
+A worker of the previous version goes on serving Ingresses by Caddy.
 """
 
 from __future__ import annotations
@@ -17,9 +18,13 @@ from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.faults import previous
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
+from tests.cluster.ingress.conftest import SETTINGS, settings
+from tests.cluster.ingress.test_ingress import asked_until, ingress, proxy_on, without_haproxy
 from tests.cluster.lab import Lab
+from tests.cluster.lab.inside import entered
 
 _ENCODED = "aHVudGVyMg=="
+_INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 # This version without the ten minutes in which it leaves its files readable for the previous one.
 _WITHOUT_WAY_BACK = "from orchestr8 import limits, __main__; limits.LEVEL_SETTLE_SECONDS = 0; __main__.main()"
 
@@ -32,9 +37,13 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
+        cluster.api.request("POST", SETTINGS, settings(enabled=True))
+        cluster.api.request("POST", _INGRESSES, ingress("old", ("old.lab", "/", "none")))
         kept = _backup(cluster)
         cluster.cli("create", "secret", "generic", "old", "--from-literal=password=hunter2")
         until("all have it in the clear", lambda: [_files_with_the_secret(cluster, name) for name in NAMES], holds=all)
+        _wait_served(lab, "old.lab")
+        caddy = until("Caddy runs", lambda: proxy_on(cluster, "w1").get("containerID"), holds=bool)
         with under_load(cluster, "29 rolling upgrade and back") as load:
             load.fault_begins()
             # The leader goes last: until then masters of this version follow one of the previous version.
@@ -50,6 +59,10 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         assert len(load.result.changes) <= 2, "only the restart of a leader changes it"
         newer, older = next(name for name in NAMES if name != back), {back, *WORKERS}
         until("doctor names the older hosts", lambda: _not_checked(cluster, newer), holds=lambda names: names == older)
+        cluster.api.request("POST", _INGRESSES, ingress("new", ("new.lab", "/", "none")))
+        _wait_served(lab, "new.lab")
+        assert proxy_on(cluster, "w1")["containerID"] == caddy, "it was never started again"
+        assert without_haproxy(cluster.api.at(lab[newer].ip)) == ["node w1"]
         # A worker of the previous version gives no notice when it is started again: its node may be missed for a while.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
         upgraded = next(name for name in NAMES if name != back)
@@ -63,8 +76,17 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         until(
             "it has encrypted its files", lambda: _files_with_the_secret(cluster, back), holds=lambda files: not files
         )
+        until("HAProxy runs", lambda: proxy_on(cluster, "w1"), holds=lambda it: it.get("name") == "haproxy")
+        _wait_served(lab, "old.lab")
+        assert without_haproxy(cluster.api) == []
         assert cluster.api.get("/api/v1/namespaces/default/secrets/old")["data"] == {"password": _ENCODED}
         assert "restored to" in _restore(cluster, *kept)
+
+
+def _wait_served(lab: Lab, host: str) -> None:
+    """Wait for the answer for an Ingress without a Service; without the Ingress it would be 404."""
+    with entered(lab.segment):
+        asked_until(lab["w1"].ip, host, status=503)
 
 
 def _not_checked(cluster: Cluster, master: str) -> set[str]:

@@ -7,19 +7,23 @@ import json
 import socket
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
 
 from orchestr8.pki import ca, certificates
-from tests.cluster.api import Refused, until
+from tests.cluster.api import Api, Refused, until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import PROXIES, SETTINGS, apply
+from tests.cluster.lab.host import Host
 from tests.cluster.manifests import deployment, service
 
+STATUS = "/orchestr8/v1/status"
 REFUSAL = 'reason="ProxyRefusedConfiguration"'
 AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
 
@@ -76,6 +80,22 @@ def proxy_on(cluster: Cluster, node: str) -> dict[str, Any]:
     return next((each for pod in pods for each in pod["status"].get("containerStatuses", ())), {})
 
 
+def without_haproxy(api: Api) -> list[str]:
+    problems = api.get(STATUS)["problems"]
+    return sorted(each["hurts"] for each in problems if each["reason"] == "HAProxyMissing")
+
+
+@contextmanager
+def https_port_taken(host: Host) -> Iterator[None]:
+    holding = "import signal, socket; held = socket.create_server(('', 443)); print(flush=True); signal.pause()"
+    with host.popen([sys.executable, "-c", holding], stdout=subprocess.PIPE) as other:
+        try:
+            assert other.stdout is not None and other.stdout.readline()
+            yield
+        finally:
+            other.kill()
+
+
 def test_hosts_and_paths_lead_to_services_on_every_node(ingress_on: Cluster, kubectl: Program) -> None:
     apply(
         kubectl,
@@ -115,19 +135,16 @@ def test_status_tells_of_a_proxy_that_refuses_its_configuration(ingress_on: Clus
     until(
         "no proxy serves HTTPS", lambda: w1.run(["ss", "-Hltn", "sport = :443"]).stdout, holds=lambda ports: not ports
     )
-    holding = "import signal, socket; held = socket.create_server(('', 443)); print(flush=True); signal.pause()"
-    with w1.popen([sys.executable, "-c", holding], stdout=subprocess.PIPE) as other:
-        try:
-            assert other.stdout is not None and other.stdout.readline()
-            create_certificate(kubectl, "one", "one.lab")
-            kubectl("create", "ingress", "web", "--rule=one.lab/*=a:http,tls=one")
-            (problem,) = until("status tells", refusals, holds=bool, seconds=60)
-            until("/metrics tells", lambda: kubectl.out("get", "--raw", "/metrics"), holds=lambda it: REFUSAL in it)
-            w1.run(["podman", "kill", proxy_on(ingress_on, "w1")["containerID"].rpartition("/")[2]])
-            until("it is restarted", lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it["restartCount"])
-            asked_until(w1.ip, "one.lab", status=404)  # the last good configuration, which has no such host
-        finally:
-            other.kill()
+    with https_port_taken(w1):
+        create_certificate(kubectl, "one", "one.lab")
+        kubectl("create", "ingress", "web", "--rule=one.lab/*=a:http,tls=one")
+        (problem,) = until("status tells", refusals, holds=bool, seconds=60)
+        until("/metrics tells", lambda: kubectl.out("get", "--raw", "/metrics"), holds=lambda it: REFUSAL in it)
+        w1.power_off()
+    w1.boot()
+    with https_port_taken(w1):
+        ingress_on.mend()
+        asked_until(w1.ip, "one.lab", status=404)  # the last good configuration, which has no such host
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
     assert problem["remedy"] == "ss -ltnp  # stop what has the port"
     asked_until(w1.ip, "one.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
@@ -156,9 +173,7 @@ def test_a_node_without_haproxy_serves_by_caddy_until_it_has_the_package(ingress
     def served_by(program: str, lacking: list[str]) -> None:
         until(program, lambda: proxy_on(ingress_on, "w1"), holds=lambda it: it.get("name") == program and it["ready"])
         asked_until(w1.ip, "a.lab", "/healthz")
-        assert [
-            each["hurts"] for each in ingress_on.status()["problems"] if each["reason"] == "HAProxyMissing"
-        ] == lacking
+        assert without_haproxy(ingress_on.api) == lacking
 
     w1 = ingress_on.lab["w1"]
     apply(kubectl, *web("a"), ingress("web", ("a.lab", "/", "a")))
