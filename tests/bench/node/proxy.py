@@ -4,7 +4,8 @@ wrk keeps 32 connections to one of the hosts. The backend is another HAProxy, wh
 127.0.0.0/8 and shares the machine's cores, so the ratios say more than the figures.
 
 HAProxy by hand runs twice: with the duties of ours, which takes headers of 32 KiB and keeps each request to send it
-again if a pod closes its connection, and bare, which fails such requests and saves the copy.
+again if a pod closes its connection, and bare, which fails such requests and saves the copy. The first gives the
+same service and is the one to match; the second shows what that service costs.
 """
 
 from __future__ import annotations
@@ -54,13 +55,13 @@ def measure(repetitions: int, seconds: int) -> list[Figure]:
         ours, peer, *others = (Series(each, [run[key] for run in made]) for each, made in runs.items())
         return Figure(name, unit, ours.values, peer=peer, beside=others)
 
-    def ratio(other: str) -> Figure:
+    def ratio(other: str, target: float | None) -> Figure:
         ratios = [ours["rate"] / theirs["rate"] for ours, theirs in zip(runs["ours"], runs[other], strict=True)]
-        return Figure(f"requests through the proxy to those through {other}", "ratio", ratios, 0.95, at_least=True)
+        return Figure(f"requests through the proxy to those through {other}", "ratio", ratios, target, at_least=True)
 
     return [
-        ratio(_BY_HAND),
-        ratio(_BARE),
+        ratio(_BY_HAND, 0.95),
+        ratio(_BARE, None),
         figure("requests through the proxy", "/s", "rate"),
         figure("latency through the proxy, p99", "ms", "p99"),
         figure("processor time of the proxy for a request", "µs", "cpu"),
