@@ -73,6 +73,9 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     parts, namespace = _of_objects(applied) if applied else (_parts(page, _words(context), namespace, find), namespace)
     if not parts:
         return ""
+    if verbs in (["whatif", "drain"], ["whatif", "lose"]):
+        nodes = ",".join(word.removeprefix("node/") for word in _words(context))
+        return f"{page_address(server, *parts)}?{verbs[1]}={quote(nodes, safe=',')}"
     is_of_namespace = len(parts) == 1 and parts[0] in _BY_NAMESPACE and not context.params.get("all_namespaces")
     return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace and namespace else "")
 

@@ -32,16 +32,24 @@ def _unserved(view: View) -> list[Problem]:
     return [
         Problem(
             reason="NotServed",
-            cause="; ".join(texts),
+            cause="; ".join(dict.fromkeys(condition.get("message", "") for condition in faults)),
             hurts=f"{each.kind.lower()} {each.namespace}/{each.name}",
             remedy=f"orchestr8 describe {each.kind.lower()} {each.name} -n {each.namespace}",
+            since=min(filter(None, map(_since, faults)), default=None),
         )
         for each in resources
-        if (texts := dict.fromkeys(_complaints(each)))
+        if (faults := list(_faults(each)))
     ]
 
 
-def _complaints(resource: Parsed[Any]) -> Iterator[str]:
+def _since(condition: dict[str, Any]) -> dt.datetime | None:
+    try:
+        return dt.datetime.fromisoformat(condition.get("lastTransitionTime", "")).astimezone(dt.UTC)
+    except (TypeError, ValueError, OverflowError):  # whoever may write the status may have written it
+        return None
+
+
+def _faults(resource: Parsed[Any]) -> Iterator[dict[str, Any]]:
     status = resource.obj.status or {}
     entries = [*status.get("parents", ()), *status.get("ancestors", ())]
     for part in (*status.get("listeners", ()), status, *(e for e in entries if e.get("controllerName") == CONTROLLER)):
@@ -49,4 +57,4 @@ def _complaints(resource: Parsed[Any]) -> Iterator[str]:
             # What only sums up the listeners has been told by them.
             is_sum = condition.get("reason", "").startswith("ListenersNot")
             if not is_sum and condition.get("type") in {"True": _BAD, "False": _GOOD}.get(condition.get("status"), ()):
-                yield condition.get("message", "")
+                yield condition

@@ -63,6 +63,9 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     alone = visit("viewer", master="m2")
     expect(alone.page.locator(".problem", has_text="quorum").first).to_be_visible()
     alone.screenshot("no-quorum")
+    tab.go("audit")
+    expect(page.locator("main .notice", has_text="are missing")).to_have_count(2)
+    tab.go("masters")
     alone.go("nodes")
     expect(alone.page.get_by_role("link", name="w1").first).to_be_visible()
     for address, text in (
@@ -70,6 +73,7 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
         (f"pod/shop/{pod}?tab=why", "nodes would fit"),
         (f"pod/shop/{pod}?tab=yaml", "kind: Pod"),
         ("network?tab=who+may+talk+to+whom", "any address outside"),
+        ("timeline/shop/deployment/lasting", "by kubernetes-admin"),
         ("storage", "orchestr8.io/local"),
     ):
         alone.go(address)

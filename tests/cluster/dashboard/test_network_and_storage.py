@@ -5,13 +5,18 @@ from __future__ import annotations
 import base64
 import re
 
+import msgspec
 import pytest
 from playwright.sync_api import expect
 
+from orchestr8.master.controllers.gateway import installation
 from tests.cluster import manifests
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.workload_pages import button, check_commands, expect_refused, fact, open_tab, row
 from tests.unit.master.apiserver.local_api import AUTHORITY
+from tests.unit.master.controllers.gateway.manifests import GROUP, backend, gateway, route, rule
+
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 def _named(kind, name, **fields):
@@ -71,6 +76,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     tab = visit(who, "network?namespace=shop")
     expect(row(tab, "Services", "till-closed")).to_contain_text("No endpoints")
     expect(row(tab, "Services", "1 of 1 ready")).to_contain_text(["TCP 80 to 8080"])
+    expect(tab.page.get_by_role("tab", name="Gateways")).to_have_count(0)
     look()
     open_tab(tab, "Ingresses")
     expect(row(tab, "Ingresses", "till.example/pay to till:80")).to_contain_text(
@@ -104,6 +110,36 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     check_commands(tab, "storage?namespace=shop")
     _try_edit(tab, who, button(row(tab, "Claims", "till-data"), "Edit"), "PersistentVolumeClaim")
     look()
+
+
+@pytest.fixture
+def two_kinds_of_gateway_api(cluster):
+    """Define Gateways and HTTPRoutes alone. Gateway API stays off, so their status is the test's to write."""
+    wanted = (f"gateways.{GROUP}", f"httproutes.{GROUP}")
+    for each in installation.definitions():
+        if each.metadata.name in wanted:
+            cluster.api.request("POST", DEFINITIONS, msgspec.to_builtins(each))
+    cluster.cli("wait", "--for=condition=Established", *(f"crd/{name}" for name in wanted))
+    yield f"/apis/{GROUP}/v1/namespaces/shop"
+    cluster.cli("delete", "crd", *wanted)
+
+
+def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, visit, two_kinds_of_gateway_api):
+    root = two_kinds_of_gateway_api
+    cluster.api.request("POST", f"{root}/gateways", gateway(name="shop/main"))
+    tab = visit("admin", "network?namespace=shop&tab=gateways")
+    expect(row(tab, "Gateways", "main")).to_contain_text(re.compile("Pending.*http: HTTP 80"))
+
+    shared = rule([backend("till", weight=3), backend("next")], "/pay")
+    made = cluster.api.request("POST", f"{root}/httproutes", route(shared, name="shop/pay", parents=["main"]))
+    expect(row(tab, "Routes", "pay")).to_contain_text("/pay to till:8080 (75 %), next:8080 (25 %)")
+    fault = {"type": "ResolvedRefs", "status": "False", "reason": "BackendNotFound", "message": ""}
+    fault |= {"observedGeneration": 1, "lastTransitionTime": made["metadata"]["creationTimestamp"]}
+    parent = {"parentRef": {"name": "main"}, "controllerName": "example.com/other", "conditions": [fault]}
+    cluster.api.request("PUT", f"{root}/httproutes/pay/status", {**made, "status": {"parents": [parent]}})
+    expect(row(tab, "Routes", "pay")).to_contain_text("BackendNotFound")
+    tab.check_accessibility()
+    _try_edit(tab, "admin", button(row(tab, "Routes", "pay"), "Edit"), "HTTPRoute")
 
 
 def test_the_command_line_tells_the_same_peers(cluster, till):

@@ -61,6 +61,7 @@ def _look(shop, visit):
     tab.go("nodes/nodes-silent")
     expect(tab.page.get_by_text(re.compile("Unknown: node nodes-silent is not connected"))).to_be_visible()
     expect(tab.page.locator(".graph strong")).to_have_text(["unknown"] * 3)
+    expect(tab.page.locator(".problem", has_text="NodeNotReady")).to_be_visible()
     tab.go("nodes/w2")
     for name in ("Cordon", "Drain"):
         expect(button(tab, name)).to_have_attribute("title", re.compile("right to patch nodes"))

@@ -58,6 +58,7 @@ def page_of(line: str, applied: pages.Applied = ()) -> str:
         ("describe clusterrole a:b", "history/-/clusterrole/a%3Ab"),
         ("status", "problems"),
         ("doctor --all", "problems"),
+        ("whatif lose node/w1 w2,m1", "whatif?lose=w1,w2,m1"),
         ("why web-1", "pod/default/web-1"),
         ("logs web-1 main", "logs/default/pod/web-1"),
         ("logs sts/db", "logs/default/statefulset/db"),

@@ -20,7 +20,7 @@ export async function gatewaysView(page, served) {
     empty: "There are no Gateways.",
     columns: [
       ...nameColumns(page.namespace),
-      stateColumn((gateway) => stateOf(gateway, [gateway.status, ...(gateway.status?.listeners ?? [])])),
+      stateColumn((gateway) => stateOf(gateway, [...(gateway.status?.listeners ?? []), gateway.status])),
       textColumn("Class", (gateway) => gateway.spec.gatewayClassName),
       { title: "Listeners", cell: ({ spec }) => lines(spec.listeners.map(listenerText)) },
       { title: "Addresses", cell: ({ status }) => lines((status?.addresses ?? []).map((each) => each.value)) },

@@ -8,7 +8,7 @@ import { facts, field } from "../lib/widgets.js";
 import { PAGES } from "./pages.js";
 
 const KEYS_OFF = "orchestr8.keysOff"; // speech input types single letters by accident
-const FOUND_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod"];
+const FOUND_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "Service", "Node", "Pod", "Ingress", "ConfigMap"];
 const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
 const CHOICES_SHOWN = 12;
 const LISTED = PAGES.filter((page) => page.group);
@@ -55,7 +55,8 @@ export function openPalette(namespace) {
   const draw = () => {
     const words = input.value.toLowerCase().split(/\s+/);
     const matches = ({ text, note }) => words.every((word) => `${text} ${note}`.toLowerCase().includes(word));
-    found = choices.filter(matches).slice(0, CHOICES_SHOWN);
+    const isNamed = ({ text }) => words.some((word) => text.toLowerCase().includes(word)); // before those of such a kind
+    found = choices.filter(matches).sort((one, other) => isNamed(other) - isNamed(one)).slice(0, CHOICES_SHOWN);
     chosen = Math.max(0, Math.min(chosen, found.length - 1));
     const option = (choice, index) =>
       h(

@@ -60,11 +60,11 @@ function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   const link = (label, address) => h("a", { class: "button", href: address }, label);
   const [, verb, object] = remedy.match(/^orchestr8 (\S+) *(?:pod\/)?(\S*)/) ?? [];
   if (reason.startsWith("Backup")) return backUpButton();
-  if (verb === "logs" && namespace) return link("Logs", href("logs", namespace, kind, name));
+  if (verb === "logs" && namespace) return link("Logs", href("logs", namespace, kind, name, { deleted: remedy.includes("--deleted") }));
   if (verb === "patch" && object === "clustersettings") return link("Settings", href("edit", "", object, "cluster"));
   if (verb === "why" && namespace) return link("Why", href("pod", namespace, object, { tab: "why" }));
   if (kind === "master" || kind === "cluster") return !location.hash.startsWith(href("masters")) && link("Masters", href("masters"));
-  if (kind === "node") return link("Node", href("nodes", name));
+  if (kind === "node") return location.hash.split("?")[0] !== href("nodes", name) && link("Node", href("nodes", name));
   if (kind !== "pod" && kindOf(kind) && remedy.includes("apply it again")) return link("Edit", href("edit", namespace, kind, name));
   return name && kindOf(kind) && link("What changed", href("timeline", namespace, kind, name));
 }

@@ -20,7 +20,7 @@ import {
   table,
 } from "../lib/ui.js";
 import { confirmDrain, Drain, podsOn, setSchedulable } from "../node_drain.js";
-import { editButton, podTable } from "../object_parts.js";
+import { editButton, podTable, problemsOf } from "../object_parts.js";
 import { podGrid } from "../pod_grid.js";
 import { quantity } from "../quantity.js";
 import { timeline } from "../timeline.js";
@@ -199,6 +199,7 @@ async function oneNode(page, name) {
   const capacities = Object.fromEntries(Object.keys(RESOURCES).map((each) => [each, capacityOf(node, each)]));
   return [
     head,
+    await problemsOf(page, (subject) => subject.kind === "node" && subject.name === name),
     draining,
     section("Usage", usageGraphs(`nodes/${encodeURIComponent(name)}`, capacities, page.signal)),
     h("div", { class: "grid" }, section("Host", about), !namespace && section("Requested by its pods", requested)),

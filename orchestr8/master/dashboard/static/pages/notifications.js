@@ -47,7 +47,7 @@ export default async function (page) {
       { title: "Name", cell: nameOf },
       { title: "To", cell: (each) => each.target },
       { title: "About", cell: (each) => each.hears },
-      { title: "Last told", cell: ({ sentAt }) => (sentAt ? age(sentAt) : "never"), sort: ({ sentAt }) => sentAt ?? "" },
+      { title: "Last told", cell: ({ sentAt }) => (sentAt ? [age(sentAt), " ago"] : "never"), sort: ({ sentAt }) => sentAt ?? "" },
       {
         title: "State",
         cell: (each) => [status(TONES[each.state], each.state), each.error && h("div", { class: "muted" }, each.error)],

@@ -270,6 +270,7 @@ def test_status_tells_of_a_node_without_haproxy_and_of_a_certificate_that_ends(l
     lab.api.store.put(node("n1"))
     lab.settle()
     assert problems(lab) >= {("HAProxyMissing", "node n1"), ("NotServed", "gateway default/main")}
+    assert all(each.since for each in state_problems(lab.view, later) if each.reason == "NotServed")
 
 
 @pytest.mark.parametrize("pools", [POOL, None])
