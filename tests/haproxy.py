@@ -120,7 +120,7 @@ class Proxy:
             with contextlib.suppress(OSError):
                 if str(self._run).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
                     os.kill(pid, signal.SIGKILL)
-                    until("the process has ended", lambda pid=pid: _listens(pid), holds=lambda it: not it, step=0.005)
+                    until("the process has ended", lambda pid=pid: _has_ended(pid), holds=bool, step=0.005)
         self._supervisor, self._pids = None, set()
 
     def connect(
@@ -230,6 +230,14 @@ class Http2Stream:
                 raise ConnectionResetError("the connection was closed")
             data += piece
         return data
+
+
+def _has_ended(pid: int) -> bool:
+    """Tell whether all threads have: the first shows no sockets any more while another still holds them open."""
+    try:
+        return "\nState:\tZ" in (status := Path(f"/proc/{pid}/status").read_text()) and "\nThreads:\t1\n" in status
+    except OSError:
+        return True
 
 
 def _listens(pid: int) -> bool:

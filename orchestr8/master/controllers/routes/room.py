@@ -32,7 +32,8 @@ def overflow(listeners: Sequence[Listener], fill: Callable[[tuple[Listener, ...]
     """Return what must be left out. ``fill`` gives the part of the room that listeners take: 1 is all of it."""
     if (filled := fill(tuple(listeners))) <= 1:
         return frozenset()
-    kept, left_out, margin = _in_order(listeners), set(), _MARGIN
+    left_out: set[Holding] = set()
+    kept, margin = _in_order(listeners), _MARGIN
     while filled > 1 and kept:
         sizes = list(accumulate(size_bytes for _, size_bytes in kept))
         count = sum(each < sizes[-1] * (1 - margin) / filled for each in sizes)
