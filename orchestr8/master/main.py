@@ -11,8 +11,8 @@ import contextlib
 import datetime as dt
 import functools
 import random
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -25,110 +25,66 @@ from orchestr8.clock import Clock
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Unauthenticated, Unavailable
-from orchestr8.master import status, store_health, usage_history
-from orchestr8.master.acme.client import WebClient, web_request
-from orchestr8.master.acme.issuer import run_issuer
-from orchestr8.master.apiserver.admission.controller_pods import admit_pods
-from orchestr8.master.apiserver.aggregation.availability import check_availability
-from orchestr8.master.apiserver.aggregation.client import ExtensionClient
-from orchestr8.master.apiserver.deps import ApiDeps, OwnRoute
+from orchestr8.master import status, store_health
+from orchestr8.master.acme.client import web_request
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.apiserver.verbs import edit, ingress_certificates, pod_questions, problems, workload_revisions
 from orchestr8.master.apiserver.verbs.backups import BackupHandler
-from orchestr8.master.audit_log import AuditLog, open_log
+from orchestr8.master.audit_log import open_log
 from orchestr8.master.audit_search import AuditSearch
-from orchestr8.master.autoscaler.loop import run_autoscaler
-from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, PortProbe, probe_port
-from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
-from orchestr8.master.controllers.loop import run_controllers
-from orchestr8.master.controllers.registry import ControllerSettings
-from orchestr8.master.dashboard import live
+from orchestr8.master.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
+from orchestr8.master.context import MasterContext
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.doctor import ClusterDoctor
 from orchestr8.master.encryption import StateEncryption
-from orchestr8.master.history import route as history_route
 from orchestr8.master.history.recorder import History
 from orchestr8.master.kubelet_access import kubelet_access_service
-from orchestr8.master.kubernetes_service import api_server_names, maintain_kubernetes_service
-from orchestr8.master.logs.route import LogsRoute
+from orchestr8.master.kubernetes_service import api_server_names
+from orchestr8.master.leader_tasks import leader_tasks
 from orchestr8.master.masters import MasterMembership
-from orchestr8.master.nodes.host_probes import HostProber, Ping
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
-from orchestr8.master.notifications.delivery import Deliver, deliver
+from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.protocols import MasterStreams
+from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
-from orchestr8.master.sources import route as sources
-from orchestr8.master.sources.git import ReadCommit, read_commit
-from orchestr8.master.sources.leader import run_sources
+from orchestr8.master.sources.git import read_commit
 from orchestr8.master.state_lock import exclusive_state
-from orchestr8.master.storage_migration import run_migrations
 from orchestr8.master.store_health import record_store_events
-from orchestr8.master.trust.keeper import KeyFolder, TrustKeeper
-from orchestr8.master.trust.leader import run_rotations
+from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
-from orchestr8.master.whatif.route import WhatIf
-from orchestr8.names import NameGenerator, host_port, system_name_generator
+from orchestr8.names import host_port, system_name_generator
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
-from orchestr8.raft.files.disk import Disk, FolderDisk
+from orchestr8.raft.files.disk import FolderDisk
 from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.files.journal import last_written
-from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.membership.members import RaftSettings
 from orchestr8.raft.membership.rejoin import run_and_reopen
 from orchestr8.raft.opening import open_store
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.connection import connect
-from orchestr8.rpc.network import Network
 from orchestr8.rpc.ping import is_reachable
 from orchestr8.rpc.server import serve
 from orchestr8.rpc.service import RpcService
 from orchestr8.supervise import Lifetime
-from orchestr8.upgrade.inbox import HostEnd, Inbox, host_service
+from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import MASTER
 
 _QUORUM_PATIENCE_SECONDS = 10.0  # how long readiness waits for the others; a first master must not wait for ever
 _STATUS_LINE_SECONDS = 5.0
-
-
-@dataclass(frozen=True, slots=True)
-class MasterContext:
-    """Holds what a master needs of its host. Simulation replaces every part.
-
-    ``written_at``: when the log on the disk was written last, before this master started.
-    """
-
-    network: Network
-    disk: Disk
-    clock: Clock
-    names: NameGenerator
-    chance: random.Random
-    backups: BackupLocation | None = None  # None: this master keeps no backups
-    written_at: dt.datetime | None = None
-    web: WebClient | None = None  # None: nobody outside is asked for certificates
-    audit: AuditLog | None = None  # None: no request is put on record
-    encryption: StateEncryption | None = None  # None: ``disk`` is in the clear
-    ping: Ping | None = None  # None: silent nodes' hosts are not probed
-    knock: PortProbe | None = None  # None: the other masters' API ports are not probed
-    instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
-    key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
-    inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
-    read_commit: ReadCommit | None = None  # None: no git source is run
-    deliver: Deliver | None = None  # None: nobody is notified of problems
-    history: EncryptedDisk | None = None  # None: the history reaches only as far back as watches do
 
 
 class ServeApi(Protocol):
@@ -247,23 +203,7 @@ async def serve_master(
         audit = AuditSearch(me, settings.master.audit, Path(settings.master.data_dir) / "audit", others)
         offered.include(history.service())
         offered.include(audit.service())
-        routes: dict[str, OwnRoute] = {
-            "audit": audit.answer,
-            "history": functools.partial(history_route.answer, history),
-            "logs": LogsRoute().answer,
-            "usage": usage_history.answer,
-            "session": sessions.answer,
-            "live": live.answer,
-            "edit": edit.answer,
-            "sources": sources.answer,
-            "wake": sources.wake,
-            "whatif": WhatIf(settings.network.cluster_cidr).answer,
-            "why": pod_questions.why,
-            "reach": pod_questions.reach,
-            "revisions": functools.partial(workload_revisions.answer, history),
-            "ingress-certificates": ingress_certificates.answer,
-            "problems": problems.answer,
-        }
+        routes = route_table(sessions, history, audit, settings.network.cluster_cidr)
         deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
@@ -295,7 +235,7 @@ async def serve_master(
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(masters.follow, nodes.set_members)
             nursery.start_soon(run_scheduler, store, context.clock, context.names)
-            nursery.start_soon(store.while_leading, _controllers(settings, context, keeper, store, nodes, deps))
+            nursery.start_soon(store.while_leading, leader_tasks(settings, context, keeper, store, nodes, deps))
             api_stopped = trio.Event()
             api_stopping = trio.Event()
 
@@ -310,53 +250,6 @@ async def serve_master(
             api_stopping.set()
             await api_stopped.wait()
             nursery.cancel_scope.cancel()
-
-
-def _controllers(
-    settings: MasterSettings,
-    context: MasterContext,
-    keeper: TrustKeeper,
-    store: ReplicatedStore,
-    nodes: NodeService,
-    deps: ApiDeps,
-) -> Callable[[Leadership], Awaitable[None]]:
-    ranges = ControllerSettings(
-        cluster_cidr=settings.network.cluster_cidr,
-        service_cidr=settings.network.service_cidr,
-        node_port_range=settings.network.node_port_range,
-        eviction_seconds=settings.master.eviction_seconds,
-        trust=keeper.trust,
-    )
-
-    own_service = functools.partial(
-        maintain_kubernetes_service, api_port=settings.master.api_port, service_cidr=settings.network.service_cidr
-    )
-
-    async def lead(leadership: Leadership) -> None:
-        async with trio.open_nursery() as nursery:
-            if context.web is not None:
-                nursery.start_soon(run_issuer, leadership, store, context.clock, context.names, context.web)
-            extensions = ExtensionClient(deps)
-            nursery.start_soon(check_availability, leadership, deps, extensions)
-            nursery.start_soon(
-                run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
-            )
-            nursery.start_soon(run_rotations, keeper, nodes.workers)
-            nursery.start_soon(run_migrations, leadership, deps)
-            if context.read_commit is not None:
-                inside = (ranges.cluster_cidr, ranges.service_cidr)
-                nursery.start_soon(run_sources, leadership, deps, context.read_commit, inside)
-            nursery.start_soon(own_service, leadership, store, context.clock, context.names)
-            hosts: HostEvidenceSource = NO_HOST_EVIDENCE
-            if context.ping is not None:
-                hosts = opinion = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.chance)
-                nursery.start_soon(opinion.run)
-            entry = functools.partial(admit_pods, deps)
-            await run_controllers(
-                leadership, store, context.clock, context.names, nodes.heartbeats, ranges, entry, hosts
-            )
-
-    return lead
 
 
 def _backups(

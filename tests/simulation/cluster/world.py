@@ -25,7 +25,8 @@ from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.main import MasterContext, serve_master
+from orchestr8.master.context import MasterContext
+from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.names import NameGenerator
 from orchestr8.pki import ca

@@ -1,0 +1,77 @@
+"""Start the controllers, and the other tasks that only the leader runs."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from orchestr8.config import MasterSettings
+from orchestr8.master.acme.issuer import run_issuer
+from orchestr8.master.apiserver.admission.controller_pods import admit_pods
+from orchestr8.master.apiserver.aggregation.availability import check_availability
+from orchestr8.master.apiserver.aggregation.client import ExtensionClient
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.autoscaler.loop import run_autoscaler
+from orchestr8.master.context import MasterContext
+from orchestr8.master.controllers.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
+from orchestr8.master.controllers.loop import run_controllers
+from orchestr8.master.controllers.registry import ControllerSettings
+from orchestr8.master.kubernetes_service import maintain_kubernetes_service
+from orchestr8.master.nodes.host_probes import HostProber
+from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.sources.leader import run_sources
+from orchestr8.master.storage_migration import run_migrations
+from orchestr8.master.trust.keeper import TrustKeeper
+from orchestr8.master.trust.leader import run_rotations
+from orchestr8.raft.leadership import Leadership
+from orchestr8.raft.store import ReplicatedStore
+
+
+def leader_tasks(
+    settings: MasterSettings,
+    context: MasterContext,
+    keeper: TrustKeeper,
+    store: ReplicatedStore,
+    nodes: NodeService,
+    deps: ApiDeps,
+) -> Callable[[Leadership], Awaitable[None]]:
+    """Return what runs them for as long as one leadership lasts."""
+    ranges = ControllerSettings(
+        cluster_cidr=settings.network.cluster_cidr,
+        service_cidr=settings.network.service_cidr,
+        node_port_range=settings.network.node_port_range,
+        eviction_seconds=settings.master.eviction_seconds,
+        trust=keeper.trust,
+    )
+
+    own_service = functools.partial(
+        maintain_kubernetes_service, api_port=settings.master.api_port, service_cidr=settings.network.service_cidr
+    )
+
+    async def lead(leadership: Leadership) -> None:
+        async with trio.open_nursery() as nursery:
+            if context.web is not None:
+                nursery.start_soon(run_issuer, leadership, store, context.clock, context.names, context.web)
+            extensions = ExtensionClient(deps)
+            nursery.start_soon(check_availability, leadership, deps, extensions)
+            nursery.start_soon(
+                run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
+            )
+            nursery.start_soon(run_rotations, keeper, nodes.workers)
+            nursery.start_soon(run_migrations, leadership, deps)
+            if context.read_commit is not None:
+                inside = (ranges.cluster_cidr, ranges.service_cidr)
+                nursery.start_soon(run_sources, leadership, deps, context.read_commit, inside)
+            nursery.start_soon(own_service, leadership, store, context.clock, context.names)
+            hosts: HostEvidenceSource = NO_HOST_EVIDENCE
+            if context.ping is not None:
+                hosts = opinion = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.chance)
+                nursery.start_soon(opinion.run)
+            entry = functools.partial(admit_pods, deps)
+            await run_controllers(
+                leadership, store, context.clock, context.names, nodes.heartbeats, ranges, entry, hosts
+            )
+
+    return lead
