@@ -44,8 +44,10 @@ def create_object(
         document = with_last_applied(document)
     if not sender.is_local:
         document = sender.send(cluster, "POST", cluster.path(ResourceRef(resource, "", namespace)), document, **query)
+    made = ResourceRef(resource, document["metadata"].get("name", ""), namespace)
+    cluster.applied.append(made)
     if done is not None:
-        sender.show(ResourceRef(resource, document["metadata"].get("name", ""), namespace), document, done)
+        sender.show(made, document, done)
     return document
 
 

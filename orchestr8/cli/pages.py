@@ -37,6 +37,9 @@ _PAGES = {
     **dict.fromkeys(("network", "expose"), _Page("network")),
     **dict.fromkeys(("volume list", "volume move", "volume restore"), _Page("storage")),
     **dict.fromkeys(("status", "doctor"), _Page("problems")),
+    **dict.fromkeys(("create", "delete"), _Page()),
+    **dict.fromkeys(("export", "import"), _Page("objects")),
+    "diff": _Page("history", True),
     "why": _Page(kind="pod"),
     "logs": _Page("logs", True, "pod"),
     "edit": _Page("edit", True),
@@ -58,6 +61,7 @@ _LISTS = {
     "Node": "nodes",
     "Event": "timeline",
 }
+_BY_THEIR_OBJECTS = ("apply", "compose", "create", "delete")
 _BY_NAMESPACE = ("workloads", "pod", "network", "storage", "logs", "timeline")
 
 FindResource = Callable[[str], Resource]
@@ -68,15 +72,25 @@ def address_of(context: click.Context, server: str, namespace: str, find: FindRe
     """Return the address of the page for the command that ``context`` has parsed, or "" if it has none."""
     verbs = context.command_path.split()[1:]
     page = _PAGES.get(" ".join(verbs), _PAGES.get(verbs[0]))
-    if page is None:
+    if page is None or (verbs == ["export"] and context.params["file"] == "-"):
         return ""
-    parts, namespace = _of_objects(applied) if applied else (_parts(page, _words(context), namespace, find), namespace)
+    if applied and verbs[0] in _BY_THEIR_OBJECTS:
+        applied = [(resource, scope if resource.namespaced else "", name) for resource, scope, name in applied]
+        parts, namespace = _of_deleted(applied) if verbs == ["delete"] else _of_objects(applied)
+    elif verbs[0] in ("create", "delete"):  # a token was made, or nothing was found
+        return ""
+    elif verbs == ["diff"] and context.params["sources"]:
+        parts = ("whatif",)
+    else:
+        parts = _parts(page, _words(context), namespace, find)
     if not parts:
         return ""
     if verbs in (["whatif", "drain"], ["whatif", "lose"]):
         nodes = ",".join(word.removeprefix("node/") for word in _words(context))
         return f"{page_address(server, *parts)}?{verbs[1]}={quote(nodes, safe=',')}"
-    is_of_namespace = len(parts) == 1 and parts[0] in _BY_NAMESPACE and not context.params.get("all_namespaces")
+    is_of_kind = len(parts) == 2 and parts[0] == "objects" and find(parts[1]).namespaced
+    is_list = is_of_kind or (len(parts) == 1 and parts[0] in _BY_NAMESPACE)
+    is_of_namespace = is_list and not context.params.get("all_namespaces")
     return page_address(server, *parts) + (f"?namespace={quote(namespace)}" if is_of_namespace and namespace else "")
 
 
@@ -91,12 +105,29 @@ def _of_objects(applied: Applied) -> tuple[tuple[str, ...], str]:
     """Return the page that shows the workloads among the objects, or else all of them, and their one namespace."""
     workloads = [each for each in applied if _LISTS.get(each[0].kind) == "workloads"]
     resources, namespaces, names = zip(*(workloads or applied), strict=True)
-    distinct = set(namespaces) - {""}
-    namespace = distinct.pop() if len(distinct) == 1 else ""
+    namespace = _only(namespaces)
     if len(names) == 1:
         return object_page(resources[0].kind, namespace, names[0]), namespace
-    lists = {_LISTS.get(each.kind, "timeline") for each in resources}
-    return (lists.pop() if len(lists) == 1 else "timeline",), namespace
+    lists = {_list_of(each) for each in resources}
+    return lists.pop() if len(lists) == 1 else ("timeline",), namespace
+
+
+def _of_deleted(deleted: Applied) -> tuple[tuple[str, ...], str]:
+    """Return the page that can bring the objects back, and their one namespace."""
+    namespace = _only([each[1] for each in deleted])
+    (resource, _, name), *others = deleted
+    return ("timeline",) if others else ("timeline", namespace or NO_NAMESPACE, resource.kind.lower(), name), namespace
+
+
+def _only(namespaces: Sequence[str]) -> str:
+    distinct = set(namespaces) - {""}
+    return distinct.pop() if len(distinct) == 1 else ""
+
+
+def _list_of(resource: Resource) -> tuple[str, ...]:
+    if resource.kind in _LISTS:
+        return (_LISTS[resource.kind],)
+    return "objects", f"{resource.plural}.{resource.group}" if resource.group else resource.plural
 
 
 def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) -> tuple[str, ...]:
@@ -106,7 +137,7 @@ def _parts(page: _Page, words: list[str], namespace: str, find: FindResource) ->
         return (page.name, scope, resource.kind.lower(), name) if page.name else object_page(resource.kind, scope, name)
     if page.name:
         return ("timeline" if page.name in ("history", "edit") else page.name,)  # these are pages of one object
-    return (_LISTS[resource.kind],) if resource is not None and resource.kind in _LISTS else ()
+    return _list_of(resource) if resource is not None else ()
 
 
 def _words(context: click.Context) -> list[str]:

@@ -12,7 +12,14 @@ import click
 
 from orchestr8.cli import files
 from orchestr8.cli.changes import ChangeSender, with_change_options
-from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import (
+    Cluster,
+    duration_seconds,
+    print_page_address,
+    reporting_errors,
+    with_cluster,
+    with_cluster_opener,
+)
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.new_objects import create_object
 from orchestr8.cli.verbs.delete import wait_gone
@@ -95,6 +102,7 @@ def create(
         cluster = choose()
         try:
             _from_files(cluster, sender, manifests.read(sources, recursive=recursive), save_config)
+            print_page_address(cluster)
         finally:
             cluster.close()
 

@@ -73,6 +73,7 @@ def delete(
                 continue
             raise
         sender.show(item, answer, "deleted")
+        cluster.applied.append(item)
         deleted.append((item, _uid(answer)))
     if not targets and not ignore_not_found:
         click.echo("Nothing found.", err=True)

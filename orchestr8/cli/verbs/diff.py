@@ -14,7 +14,7 @@ import click
 from orchestr8.api import differences, yaml_values
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.cli import files, history, output
-from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef, print_page_address, with_cluster
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.files import PlacedManifest
 from orchestr8.cli.verbs.apply import apply_manifest
@@ -68,6 +68,7 @@ def diff(
         except OSError as error:
             raise Failure(f"{command[0]}: {error.strerror}", "install diffutils", _NOT_COMPARED) from error
     click.echo(ended.stdout, nl=False)
+    print_page_address(cluster)
     raise SystemExit(ended.returncode)
 
 

@@ -10,7 +10,7 @@ from tests.cluster.dashboard.workload_pages import check_commands
 
 ADDRESSES = (
     *("problems", "masters", "audit", "whatif", "whatif?drain=w1", "sources", "notifications", "nodes", "nodes/w1"),
-    *("workloads", "pod", "network", "storage", "timeline", "logs"),
+    *("workloads", "pod", "network", "storage", "timeline", "logs", "objects/configmaps"),
     *(f"{page}/shop/deployment/named" for page in ("workloads", "logs", "timeline", "history", "edit")),
     "timeline/-/node/w1",
 )

@@ -52,7 +52,16 @@ def page_of(line: str, applied: pages.Applied = ()) -> str:
         ("get po a b -n shop", "pod?namespace=shop"),
         ("get deploy,svc", "workloads?namespace=default"),
         ("get nodes", "nodes"),
-        ("get roles", ""),
+        ("get roles", "objects/roles.rbac.authorization.k8s.io?namespace=default"),
+        ("get secrets -A", "objects/secrets"),
+        ("describe cm -n shop", "objects/configmaps?namespace=shop"),
+        ("get ns", "objects/namespaces"),
+        ("diff deploy/web", "history/default/deployment/web"),
+        ("diff -f web.yaml", "whatif"),
+        ("export all.yaml", "objects"),
+        ("export -", ""),
+        ("import all.yaml", "objects"),
+        ("create token pods", ""),
         ("describe deploy web -n shop", "workloads/shop/deployment/web"),
         ("describe svc/web", "network/default/web"),
         ("describe clusterrole a:b", "history/-/clusterrole/a%3Ab"),
@@ -87,6 +96,7 @@ def test_the_page_of_a_command(line, page):
         ("deploy/shop/web deploy/other/web", "workloads"),
         ("svc/shop/web ingress/shop/web", "network?namespace=shop"),
         ("ns//shop cm/shop/a", "timeline?namespace=shop"),
+        ("cm/shop/a cm/shop/b", "objects/configmaps?namespace=shop"),
         ("ns//shop", "history/-/namespace/shop"),
     ],
 )
@@ -117,6 +127,10 @@ def test_apply_and_an_answer_with_bad_news_end_with_their_address(hostile, tmp_p
     file = tmp_path / "pod.yaml"
     file.write_text(file.read_text().replace('"default"', '"shop"'))
     assert typed(f"apply -f {file}", monkeypatch).endswith("/ui/#/pod/shop/new\n")
+    assert "/ui/#/history/shop/configmap/a" in typed("create configmap a -n shop", monkeypatch)
+    assert typed("delete configmap a -n shop", monkeypatch).endswith("/ui/#/timeline/shop/configmap/a\n")
+    assert typed(f"delete -f {file}", monkeypatch).endswith("/ui/#/timeline/shop/pod/new\n")
+    assert "/ui/#/pod/shop/new" in typed(f"create -f {file}", monkeypatch)
     monkeypatch.setattr(status, "_show", lambda _: None)
     hostile.put("/orchestr8/v1/status", {"metadata": {"name": "status"}, "quorum": True, "warnings": ["w"]})
     assert typed("status --check", monkeypatch).endswith("/ui/#/problems\n")

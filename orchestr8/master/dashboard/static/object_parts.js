@@ -5,6 +5,7 @@ import {
   facts,
   h,
   href,
+  kindOf,
   notice,
   objectLink,
   path,
@@ -120,12 +121,13 @@ export async function listOrReason(page, listPath, list, rowsOf = (items) => ite
   return box;
 }
 
-export function editButton({ kind, metadata: { namespace, name } }) {
+/** `served` is needed for a custom kind, and is what discovery.js finds. */
+export function editButton({ kind, metadata: { namespace, name } }, served = kindOf(kind), onSaved = () => {}) {
   const run = async () => {
     const { openEditor } = await import("./edit.js");
-    await openEditor({ path: path(kind, namespace, name), title: `Edit ${kind} ${name}` });
+    if (await openEditor({ path: path(served, namespace, name), title: `Edit ${kind} ${name}` })) await onSaved();
   };
-  return action("Edit", { need: { verb: "update", kind, namespace, name }, run });
+  return action("Edit", { need: { verb: "update", group: served.group, resource: served.plural, namespace, name }, run });
 }
 
 export function goneNotice(kind, namespace, name) {

@@ -96,5 +96,9 @@ export function openPalette(namespace) {
       }
       draw();
     }
+    // These come last, so that "web" finds the Deployment before the kinds of webhooks.
+    const kinds = await import("../lib/discovery.js").then(({ listedKinds }) => listedKinds()).catch(() => []);
+    choices.push(...kinds.map(({ kind, resource }) => ({ text: kind, note: `all ${resource}`, address: href("objects", resource) })));
+    draw();
   })();
 }

@@ -7,6 +7,7 @@ export const PAGES = [
   { name: "logs", title: "Logs", key: "l", group: "Applications" },
   { name: "network", title: "Network", key: "e", group: "Applications" },
   { name: "storage", title: "Storage", key: "s", group: "Applications" },
+  { name: "objects", title: "Objects", key: "b", group: "Applications" },
   { name: "timeline", title: "Timeline", key: "t", group: "Changes" },
   { name: "whatif", title: "What if", key: "i", group: "Changes" },
   { name: "sources", title: "Sources", key: "u", group: "Changes" },

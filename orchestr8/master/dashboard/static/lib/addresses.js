@@ -48,9 +48,9 @@ export function kindOf(name) {
   return Object.hasOwn(KINDS, name.toLowerCase()) ? KINDS[name.toLowerCase()] : undefined;
 }
 
-/** Returns the API's path of a list, an object or a subresource. */
+/** Returns the API's path of a list, an object or a subresource. A custom kind is given as discovery.js finds it. */
 export function path(kindName, namespace = "", name = "", subresource = "") {
-  const kind = kindOf(kindName);
+  const kind = typeof kindName === "string" ? kindOf(kindName) : kindName;
   if (!kind) throw new Error(`the dashboard knows no kind ${kindName}`);
   const scope = kind.namespaced && namespace && namespace !== NO_NAMESPACE ? ["namespaces", namespace] : [];
   const parts = [...scope, kind.plural, name, subresource].filter(Boolean);

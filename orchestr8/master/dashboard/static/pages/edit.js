@@ -1,6 +1,7 @@
 // Edits the object that the address names, or creates one.
 
 import { editForm } from "../edit.js";
+import { findKind } from "../lib/discovery.js";
 import { go, h, href, kindOf, objectHref, objectLink, path, quote } from "../lib/ui.js";
 
 export default async function (page) {
@@ -12,8 +13,10 @@ export default async function (page) {
     page.command(`orchestr8 create -f FILE -n ${quote(namespace)}`);
     return h("div", { class: "card" }, await editForm({ namespace, onSaved }));
   }
-  const namespace = kindOf(kind)?.namespaced ? given : "";
+  const served = await findKind(kind, page.signal);
+  if (!served) throw new Error(`The cluster serves no kind ${kind}.`);
+  const namespace = served.namespaced ? given : "";
   page.title(`Edit ${name}`, objectLink(kind, namespace, name, `${kind} ${name}`));
   page.command(`orchestr8 edit ${quote(`${kind}/${name}`)}${namespace && ` -n ${quote(namespace)}`}`);
-  return h("div", { class: "card" }, await editForm({ path: path(kind, namespace, name), onSaved }));
+  return h("div", { class: "card" }, await editForm({ path: path(served, namespace, name), onSaved }));
 }

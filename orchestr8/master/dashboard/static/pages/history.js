@@ -1,6 +1,7 @@
 // Shows the revisions of one object of any kind, also of a deleted one.
 
-import { action, go, h, href, kindOf } from "../lib/ui.js";
+import { findKind } from "../lib/discovery.js";
+import { action, go, h, href } from "../lib/ui.js";
 import { subjectOf, timeline } from "../timeline.js";
 
 export default async function (page) {
@@ -9,8 +10,9 @@ export default async function (page) {
   const whole = h("a", { href: href("timeline", namespace, kind, name) }, "Timeline");
   page.title(`History of ${name}`, whole, namespace, kind);
   page.command(`orchestr8 history ${subject.words}`);
-  if (kindOf(kind)) {
-    const need = { verb: "update", kind, namespace, name };
+  const served = await findKind(kind, page.signal);
+  if (served) {
+    const need = { verb: "update", group: served.group, resource: served.plural, namespace, name };
     page.actions(action("Edit", { need, run: () => go(href("edit", namespace, kind, name)) }));
   }
   return h("div", { class: "card" }, await timeline(subject, page, { revisionsOnly: true }));
