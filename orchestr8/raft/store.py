@@ -191,7 +191,7 @@ class ReplicatedStore:
                 await self._applied(index, limit)
                 return replica.state.revision
         except trio.TooSlowError:
-            raise self._without_leader("what this master has may be old: ask for that with --stale") from None
+            raise self._without_leader("what this master has may be old: `orchestr8 get --stale` shows it") from None
 
     @asynccontextmanager
     async def watch(self, since_revision: int, topic: Key | None = None) -> AsyncIterator[StoreWatch]:
