@@ -35,5 +35,6 @@ def route_table(
         "reach": pod_questions.reach,
         "revisions": functools.partial(workload_revisions.answer, history),
         "ingress-certificates": ingress_certificates.answer,
+        "gateway-certificates": ingress_certificates.answer_for_gateways,
         "problems": problems.answer,
     }

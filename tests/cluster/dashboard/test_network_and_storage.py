@@ -11,11 +11,13 @@ from playwright.sync_api import expect
 
 from orchestr8.master.controllers.gateway import installation
 from tests.cluster import manifests
+from tests.cluster.api import until
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.workload_pages import button, check_commands, expect_refused, fact, open_tab, row
 from tests.unit.master.apiserver.local_api import AUTHORITY
 from tests.unit.master.controllers.gateway.manifests import GROUP, backend, gateway, route, rule
 
+ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
@@ -113,22 +115,35 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
 
 
 @pytest.fixture
-def two_kinds_of_gateway_api(cluster):
+def two_kinds_of_gateway_api(cluster, people):
     """Define Gateways and HTTPRoutes alone. Gateway API stays off, so their status is the test's to write."""
     wanted = (f"gateways.{GROUP}", f"httproutes.{GROUP}")
     for each in installation.definitions():
         if each.metadata.name in wanted:
             cluster.api.request("POST", DEFINITIONS, msgspec.to_builtins(each))
     cluster.cli("wait", "--for=condition=Established", *(f"crd/{name}" for name in wanted))
-    yield f"/apis/{GROUP}/v1/namespaces/shop"
+    roles = {f"gateways-tab-{number}": msgspec.to_builtins(each) for number, each in enumerate(installation._ROLES)}
+    for name, role in roles.items():
+        cluster.api.request("POST", ROLES, {**role, "metadata": {**role["metadata"], "name": name}})
+    root = f"/apis/{GROUP}/v1/namespaces/shop"
+    for who in ("member", "viewer"):
+        until(f"{who} may list Gateways", lambda who=who: people[who].get(f"{root}/gateways"), holds=bool)
+    yield root
+    for name in roles:
+        cluster.api.request("DELETE", f"{ROLES}/{name}")
     cluster.cli("delete", "crd", *wanted)
 
 
-def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, visit, two_kinds_of_gateway_api):
+def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, till, visit, two_kinds_of_gateway_api):
     root = two_kinds_of_gateway_api
-    cluster.api.request("POST", f"{root}/gateways", gateway(name="shop/main"))
+    main = gateway(name="shop/main")
+    secure = {"name": "https", "protocol": "HTTPS", "port": 443, "tls": {"certificateRefs": [{"name": "till"}]}}
+    main["spec"]["listeners"] = [*main["spec"]["listeners"], secure]
+    cluster.api.request("POST", f"{root}/gateways", main)
     tab = visit("admin", "network?namespace=shop&tab=gateways")
-    expect(row(tab, "Gateways", "main")).to_contain_text(re.compile("Pending.*http: HTTP 80"))
+    expect(row(tab, "Gateways", "main")).to_contain_text(
+        re.compile("Pending.*http: HTTP 80.*valid for.*Secret till")
+    )
 
     shared = rule([backend("till", weight=3), backend("next")], "/pay")
     made = cluster.api.request("POST", f"{root}/httproutes", route(shared, name="shop/pay", parents=["main"]))
@@ -140,6 +155,16 @@ def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, vi
     expect(row(tab, "Routes", "pay")).to_contain_text("BackendNotFound")
     tab.check_accessibility()
     _try_edit(tab, "admin", button(row(tab, "Routes", "pay"), "Edit"), "HTTPRoute")
+    for who in ("member", "viewer"):
+        tab = visit(who, "network?namespace=shop&tab=gateways")
+        expect(row(tab, "Gateways", "main")).to_contain_text("valid for")
+        _try_edit(tab, who, button(row(tab, "Routes", "pay"), "Edit"), "HTTPRoute")
+
+    # Without a ReferenceGrant, a Gateway elsewhere tells nothing about the Secret.
+    secure["tls"] = {"certificateRefs": [{"name": "till", "namespace": "shop"}]}
+    main["metadata"]["namespace"] = "default"
+    cluster.api.request("POST", f"/apis/{GROUP}/v1/namespaces/default/gateways", main)
+    assert cluster.api.get("/orchestr8/v1/gateway-certificates/default") == {"shop/till": None}
 
 
 def test_the_command_line_tells_the_same_peers(cluster, till):

@@ -1,4 +1,5 @@
 // Shows Gateways with their listeners, and the routes that lead from them to Services.
+import { certificatesOf } from "./certificates.js";
 import { api, h, kindOf, objectLink, path, section, table } from "./lib/ui.js";
 import { editButton, lines, listOrReason, muted, nameColumns, stateColumn, textColumn } from "./object_parts.js";
 
@@ -14,6 +15,10 @@ export async function servedKinds(signal) {
 }
 
 export async function gatewaysView(page, served) {
+  const certificateLines = ({ metadata, spec }) =>
+    spec.listeners.flatMap(({ name, tls }) =>
+      (tls?.certificateRefs ?? []).map((each) => certificates.line(each.namespace || metadata.namespace, each.name, [name])),
+    );
   const gateways = table({
     label: "Gateways",
     filter: false,
@@ -23,6 +28,7 @@ export async function gatewaysView(page, served) {
       stateColumn((gateway) => stateOf(gateway, [...(gateway.status?.listeners ?? []), gateway.status])),
       textColumn("Class", (gateway) => gateway.spec.gatewayClassName),
       { title: "Listeners", cell: ({ spec }) => lines(spec.listeners.map(listenerText)) },
+      { title: "Certificates", cell: (gateway) => lines(certificateLines(gateway)) },
       { title: "Addresses", cell: ({ status }) => lines((status?.addresses ?? []).map((each) => each.value)) },
       { title: "", cell: editButton },
     ],
@@ -42,11 +48,12 @@ export async function gatewaysView(page, served) {
       { title: "", cell: editButton },
     ],
   });
+  const certificates = await certificatesOf(page, "gateway", gateways);
   const byKind = new Map(ROUTE_KINDS.filter((kind) => served.includes(kind)).map((kind) => [kind, []]));
   const take = (kind) => (items) => [...byKind.set(kind, items).values()].flat();
   const [first, ...others] = byKind.keys();
   const [shownGateways, shownRoutes] = await Promise.all([
-    listOrReason(page, path("Gateway", page.namespace), gateways),
+    listOrReason(page, path("Gateway", page.namespace), gateways, certificates.rows),
     first && listOrReason(page, path(first, page.namespace), routes, take(first)),
     ...others.map((kind) => page.live(path(kind, page.namespace), (items) => routes.show(take(kind)(items)), { optional: true })),
   ]);

@@ -1,6 +1,7 @@
 // Shows Services with their endpoints, Ingresses with their certificates, Gateways, and who may talk to whom.
+import { certificatesOf } from "../certificates.js";
 import { gatewaysView, servedKinds } from "../gateways.js";
-import { api, duration, facts, fill, h, href, now, objectLink, path, section, status, table, tabs } from "../lib/ui.js";
+import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
 import {
   editButton,
   goneNotice,
@@ -16,7 +17,6 @@ import { nodeLink, problemsOf, scopeOption, stateColumn, textColumn } from "../o
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
 const KINDS = ["service", "ingress", "gateway", "listenerset", "httproute", "grpcroute", "tlsroute", "backendtlspolicy"];
-const CERTIFICATES_SECONDS = 30;
 
 const serviceLink = (namespace, name, text = name) => h("a", { href: href("network", namespace, name) }, text);
 
@@ -188,22 +188,8 @@ function routesOf({ metadata, spec }) {
   return lines(spec.defaultBackend ? [...routes, route("everything else", spec.defaultBackend)] : routes);
 }
 
-/** Returns the state of a certificate. One that is in the last tenth of its life should have been renewed. */
-function certificateState(dates) {
-  if (dates === undefined) return status("unknown", "not read yet");
-  if (!dates) return status("bad", "no certificate");
-  const [from, until] = [Date.parse(dates.validFrom), Date.parse(dates.validUntil)];
-  if (now() < from) return status("bad", "not valid yet");
-  if (now() > until) return status("bad", `expired ${duration((now() - until) / 1000)} ago`);
-  return status(until - now() < (until - from) / 10 ? "warn" : "ok", `valid for ${duration((until - now()) / 1000)}`);
-}
-
 async function ingresses(page) {
-  let [all, dates] = [[], {}];
-  const certificate = (namespace, { hosts = ["*"], secretName }) => [
-    secretName ? certificateState(dates[`${namespace}/${secretName}`]) : status("idle", "no Secret named"),
-    h("div", { class: "muted" }, `${hosts.join(", ")}${secretName ? `, in Secret ${secretName}` : ""}`),
-  ];
+  const certificate = (namespace, { hosts = ["*"], secretName }) => certificates.line(namespace, secretName, hosts);
   const list = table({
     label: "Ingresses",
     empty: "There are no Ingresses.",
@@ -218,15 +204,7 @@ async function ingresses(page) {
       { title: "", cell: editButton },
     ],
   });
-  async function readDates() {
-    const before = JSON.stringify(dates);
-    dates = await api.get(`/orchestr8/v1/ingress-certificates/${encodeURIComponent(page.namespace)}`).catch(() => ({}));
-    if (JSON.stringify(dates) !== before) list.show(all.map((each) => ({ ...each })));
-  }
-  await page.every(CERTIFICATES_SECONDS, readDates);
-  await page.live(path("Ingress", page.namespace), (items) => {
-    list.show((all = items));
-    readDates();
-  });
+  const certificates = await certificatesOf(page, "ingress", list);
+  await page.live(path("Ingress", page.namespace), (items) => list.show(certificates.rows(items)));
   return list;
 }

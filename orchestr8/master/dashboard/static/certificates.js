@@ -1,0 +1,35 @@
+// Says how long the certificates of Ingresses and Gateways are valid.
+import { api, duration, h, now, status } from "./lib/ui.js";
+
+const READ_SECONDS = 30;
+
+/**
+ * Resolves to {rows, line} for the table `list` of "ingress" or "gateway" objects. `rows(items)` hands its objects
+ * through and reads their dates; `line(namespace, secret, hosts)` draws one certificate.
+ */
+export async function certificatesOf(page, owner, list) {
+  let [all, dates] = [[], {}];
+  async function read() {
+    const before = JSON.stringify(dates);
+    dates = await api.get(`/orchestr8/v1/${owner}-certificates/${encodeURIComponent(page.namespace)}`).catch(() => ({}));
+    if (JSON.stringify(dates) !== before) list.show(all.map((each) => ({ ...each })));
+  }
+  await page.every(READ_SECONDS, read);
+  return {
+    rows: (items) => (read(), (all = items)),
+    line: (namespace, secret, hosts) => [
+      secret ? stateOf(dates[`${namespace}/${secret}`]) : status("idle", "no Secret named"),
+      h("div", { class: "muted" }, `${hosts.join(", ")}${secret ? `, in Secret ${secret}` : ""}`),
+    ],
+  };
+}
+
+/** Returns the state of a certificate. One that is in the last tenth of its life should have been renewed. */
+function stateOf(dates) {
+  if (dates === undefined) return status("unknown", "not read yet");
+  if (!dates) return status("bad", "no certificate");
+  const [from, until] = [Date.parse(dates.validFrom), Date.parse(dates.validUntil)];
+  if (now() < from) return status("bad", "not valid yet");
+  if (now() > until) return status("bad", `expired ${duration((now() - until) / 1000)} ago`);
+  return status(until - now() < (until - from) / 10 ? "warn" : "ok", `valid for ${duration((until - now()) / 1000)}`);
+}
