@@ -65,6 +65,7 @@ def _look(shop, visit):
     tab.go("nodes/w2")
     for name in ("Cordon", "Drain"):
         expect(button(tab, name)).to_have_attribute("title", re.compile("right to patch nodes"))
+    expect(button(tab, "Edit")).to_have_attribute("title", re.compile("right to update nodes"))
     button(tab, "1 hour").click()
     expect(tab.page.get_by_role("img", name=re.compile(r"^Memory: mean .*iB, peak"))).to_be_visible()
     tab.page.get_by_text("As a table").click()
@@ -83,6 +84,15 @@ def _drain(cluster, shop, visit):
 
     tab = visit("admin", "nodes/w2")
     page, dialog = tab.page, tab.page.get_by_role("dialog")
+    button(tab, "Edit").click()
+    text = dialog.get_by_role("textbox")
+    text.fill(text.input_value().replace("  labels:\n", "  labels:\n    edited: here\n", 1))
+    button(tab, "Review").click()
+    button(tab, "Save").click()
+    expect(dialog).to_have_count(0)
+    assert cluster.api.get(f"{NODES}/w2")["metadata"]["labels"]["edited"] == "here"
+    cluster.cli("label", "node", "w2", "edited-")
+
     button(tab, "Cordon").click()
     expect(page.locator(".status", has_text="cordoned")).to_be_visible()
     assert is_cordoned()
