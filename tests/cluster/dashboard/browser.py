@@ -93,6 +93,11 @@ class Tab:
 
     def go(self, page: str) -> None:
         """Go to a page, such as ``workloads/shop/deployment/web``, and wait until it is drawn."""
+        self.set_out(page)
+        self.wait_drawn()
+
+    def set_out(self, page: str) -> None:
+        """Go to a page without waiting, so that several tabs can wait at once."""
         self.page.evaluate(
             """(page) => {
               document.querySelector("main").replaceChildren();
@@ -101,7 +106,6 @@ class Tab:
             }""",
             page,
         )
-        self.wait_drawn()
 
     def wait_drawn(self) -> None:
         self.page.locator("main h1").wait_for()

@@ -8,6 +8,28 @@ from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.manifests import config_map
 
+_PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each) => each.name)"
+_OF_ONE_OBJECT = ("history", "edit")
+_USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
+_ONLY_READING = {"Copy", "Show", "Search", "Difference", "Show older", "Search older"}
+
+
+def _open_every_page(tabs, addresses, header):
+    """Each page must say that it is old, show something or a reason, and offer nothing that writes."""
+    for tab in tabs:
+        expect(tab.page.locator("#connection")).to_contain_text(header)
+    usable = set()
+    for address in addresses:
+        for tab in tabs:
+            tab.set_out(address)
+        for tab in tabs:
+            tab.wait_drawn()
+            expect(tab.page.locator("main > .stack"), address).to_contain_text(re.compile(r"\w+ \w+"))
+            expect(tab.page.locator("#connection"), address).to_contain_text(header)
+            usable |= {(address, label) for label in tab.page.locator(_USABLE_BUTTONS).all_inner_texts()}
+    writing = sorted(each for each in usable if each[1] not in _ONLY_READING)
+    assert not writing, str(writing)
+
 
 def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluster, shop, visit):
     tab = visit("admin", "masters")
@@ -39,8 +61,14 @@ def test_an_administrator_acts_a_viewer_looks_and_a_member_learns_why_not(cluste
 def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_both(cluster, shop, visit):
     shop.create(manifests.deployment("lasting", replicas=1, containers=[manifests.container()]))
     pod = shop.live_pods("lasting", 1)[0]["metadata"]["name"]
-    tab = visit("admin", "masters")
+    slowly = '{"spec": {"minReadySeconds": 590, "template": {"metadata": {"annotations": {"version": "2"}}}}}'
+    cluster.cli("patch", "deployment", "lasting", "-n", "shop", "-p", slowly)  # a rollout runs through all that follows
+    shop.live_pods("lasting", 2)
+    tab, others = visit("admin", "masters"), [visit("member"), visit("viewer")]
     page = tab.page
+    lasting = "shop/deployment/lasting"
+    addresses = [f"{name}/{lasting}" if name in _OF_ONE_OBJECT else name for name in page.evaluate(_PAGE_NAMES)]
+    addresses += [f"workloads/{lasting}", f"pod/shop/{pod}", "nodes/w1"]
     header, button = page.locator("#connection"), page.get_by_role("button", name="Back up now").first
     expect(header).to_have_text("live")
     page.locator("#elsewhere button").first.wait_for(state="attached")
@@ -50,7 +78,10 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     expect(button).to_be_disabled()
     page.get_by_role("link", name="Audit").click()
     expect(page.locator("main")).to_contain_text("The master does not answer.")
-    page.go_back()
+    _open_every_page([tab, *others], addresses, re.compile(r"reconnecting, as of \d+ \w+ ago"))
+    for other in others:
+        other.page.close()
+    tab.go("masters")
     page.get_by_role("button", name="Continue on m2").click()
     expect(page).to_have_url(f"{visit.server('m2')}/ui/#/masters")
     expect(page.get_by_role("row", name="m1 not reached")).to_be_visible()
@@ -65,6 +96,8 @@ def test_the_header_tells_of_a_lost_master_and_quorum_and_the_session_outlives_b
     alone.screenshot("no-quorum")
     tab.go("audit")
     expect(page.locator("main .notice", has_text="are missing")).to_have_count(2)
+    everybody = [tab, visit("member", master="m2"), alone]
+    _open_every_page(everybody, addresses, re.compile(r"read-only: no quorum, as of \d+ \w+ ago"))
     tab.go("masters")
     alone.go("nodes")
     expect(alone.page.get_by_role("link", name="w1").first).to_be_visible()

@@ -141,9 +141,7 @@ def test_gateways_and_routes_have_a_tab_where_their_kinds_are_served(cluster, ti
     main["spec"]["listeners"] = [*main["spec"]["listeners"], secure]
     cluster.api.request("POST", f"{root}/gateways", main)
     tab = visit("admin", "network?namespace=shop&tab=gateways")
-    expect(row(tab, "Gateways", "main")).to_contain_text(
-        re.compile("Pending.*http: HTTP 80.*valid for.*Secret till")
-    )
+    expect(row(tab, "Gateways", "main")).to_contain_text(re.compile("Pending.*http: HTTP 80.*valid for.*Secret till"))
 
     shared = rule([backend("till", weight=3), backend("next")], "/pay")
     made = cluster.api.request("POST", f"{root}/httproutes", route(shared, name="shop/pay", parents=["main"]))
