@@ -53,6 +53,25 @@ def test_every_master_has_made_a_backup_by_itself(cluster: Cluster) -> None:
     assert all(f" {host.name} " in listed for host in cluster.masters)
 
 
+def test_a_backup_is_found_whichever_master_has_made_it(cluster: Cluster) -> None:
+    for host in cluster.masters[:0:-1]:  # the command line asks m1 first
+        name = until(
+            "its backup is the newest: names count whole seconds",
+            lambda host=host: cluster.api.at(host.ip).request("POST", "/orchestr8/v1/backups", {})["result"]["name"],
+            holds=lambda name: all(name[:26] > other[:26] for other in _backups_beside(cluster, name)),
+            step=0.3,
+        )
+        for what in ("latest", name):
+            assert cluster.cli("backup", "verify", what).strip().endswith(f"by {host.name}")
+
+
+def _backups_beside(cluster: Cluster, name: str) -> list[str]:
+    masters = cluster.api.get("/orchestr8/v1/backups")["masters"]
+    names = [entry["name"] for each in masters for entry in each["entries"]]
+    names.remove(name)
+    return names
+
+
 def test_a_restore_brings_back_what_was_and_running_pods_never_notice(cluster: Cluster, here: Space) -> None:
     here.create(config_map("kept", value="then"), pod("doomed"))
     here.live_pods("doomed", 1)

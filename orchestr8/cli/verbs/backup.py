@@ -1,7 +1,7 @@
 """Make, list, check, fetch and restore backups from any host with a kubeconfig, for `orchestr8 backup`.
 
 Masters also make backups every day by themselves. A FILE that exists here is sent to the master that answers. Any other
-word is the name of a backup on that master. "latest" is the newest one, except for copies that a restore made.
+word is the name of a backup on some master. "latest" is the newest of all, except for copies that a restore made.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, split_lines, with_cluster, with_cluster_opener
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.files import read_text
+from orchestr8.cli.hosts import MASTERS_PATH
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Conflict, OutcomeUnknown, Unavailable
 
@@ -99,6 +100,7 @@ def verify(choose: Any, what: str, key_text: str | None) -> None:
             return
         cluster = choose()
         try:
+            _turn_to_holder(cluster, what)
             _show_verified(what, _run_operation(cluster, f"{_PATH}/{what}/verify", _request_body(key_text)))
         finally:
             cluster.api.close()
@@ -111,7 +113,7 @@ def verify(choose: Any, what: str, key_text: str | None) -> None:
 )
 @with_cluster
 def get(cluster: Cluster, name: str, where: Path) -> None:
-    """Fetch a backup from the master that answers. It stays encrypted with the recovery key."""
+    """Fetch a backup from the master that has it. It stays encrypted with the recovery key."""
     from orchestr8.backup import archive, folder
 
     def place(name: str) -> Path:
@@ -122,6 +124,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
 
     if name != folder.LATEST or not where.is_dir():
         place(name)  # checked before anything is fetched
+    _turn_to_holder(cluster, name)
     temporary = (where if where.is_dir() else where.parent) / f".orchestr8-{secrets.token_hex(8)}.new"
     try:
         with temporary.open("wb") as file:
@@ -154,6 +157,8 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
         from orchestr8.backup import archive
 
         archive.check(file)  # checked here, before the file is sent and anybody is asked
+    else:
+        _turn_to_holder(cluster, what)
     if not yes:
         click.confirm(
             f"This replaces all objects of the cluster by those in {what}. Later changes are lost. Continue?",
@@ -168,6 +173,29 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
         raise Failure(error.message, "nothing was changed", 4) from error
     click.echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
     click.echo(f"the previous state is in {done['before']}: orchestr8 backup restore {done['before']}", err=True)
+
+
+def _turn_to_holder(cluster: Cluster, name: str) -> None:
+    """Send what follows to the master that has this backup: each has only its own, and knows only its own latest."""
+    from orchestr8.backup import folder
+
+    masters = cluster.api.get(_PATH)["masters"]  # the one that answers is the first
+    holders = {
+        entry["name"]: master["master"]
+        for master in reversed(masters)
+        for entry in master.get("entries", ())
+        if name != folder.LATEST or (entry.get("header") or {}).get("reason") != folder.BEFORE_RESTORE
+    }
+    if name == folder.LATEST:
+        output.print_warnings(
+            f"{each['problem']}: it may have a newer backup" for each in masters if each.get("problem")
+        )
+        name = max(holders, default=name)
+    answering = masters[0]["master"]
+    if (holder := holders.get(name, answering)) != answering:
+        cluster.use_masters([each for each in cluster.api.get(MASTERS_PATH)["masters"] if each["name"] == holder])
+        if (answering := cluster.api.get(_PATH)["masters"][0]["master"]) != holder:
+            output.print_warnings([f"{name} is on {holder}, which cannot be reached from here: {answering} is asked"])
 
 
 def _local_file(what: str) -> Path | None:

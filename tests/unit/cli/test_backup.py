@@ -6,6 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from orchestr8.backup import folder
 from tests.unit.backup import build
 from tests.unit.backup.build import KEY
@@ -14,6 +16,11 @@ PATH = "/orchestr8/v1/backups"
 NAME = "orchestr8-20261124T123005Z-r4.o8b"
 HEADER = {"master": "m1", "made_at": "2026-11-24T12:30:05Z", "revision": 4, "reason": "daily"}
 DONE = {"backup": NAME, "madeAt": "2026-11-24T12:30:05+00:00", "objects": 4, "revision": 1000009, "before": "b.o8b"}
+
+
+@pytest.fixture(autouse=True)
+def one_master(api):
+    api.canned[("GET", PATH)] = (200, {"masters": [{"master": "m1", "entries": []}]})
 
 
 def asked(api: Any, method: str, path: str) -> list[Any]:
@@ -47,6 +54,22 @@ def test_restore_asks_first_and_says_where_the_present_state_is(cli, api):
     assert not asked(api, "POST", f"{PATH}/latest/restore")
     result = cli("backup restore latest", stdin="y\n")
     assert result.exit_code == 0 and "4 objects" in result.output and "backup restore b.o8b" in result.output
+
+
+def test_a_newer_backup_that_cannot_be_had_is_told_before_the_question(cli, api):
+    def entry(day, reason="daily"):
+        return {"name": NAME.replace("1124", f"11{day}"), "bytes": 1, "header": {**HEADER, "reason": reason}}
+
+    masters = [
+        {"master": "m1", "entries": [entry(27, folder.BEFORE_RESTORE), entry(24)]},
+        {"master": "m2", "entries": [entry(25)]},
+        {"master": "m3", "problem": "m3 does not answer"},
+    ]
+    api.canned[("GET", PATH)] = (200, {"masters": masters})
+    api.canned[("GET", "/orchestr8/v1/masters")] = (200, {"masters": [{"name": "m2", "address": "127.0.0.2:7443"}]})
+    warnings = cli("backup restore latest", stdin="n\n").output.partition("This replaces")[0]
+    assert "m3 does not answer: it may have a newer backup" in warnings
+    assert f"{entry(25)['name']} is on m2, which cannot be reached from here: m1 is asked" in warnings
 
 
 def test_a_refusal_ends_with_its_exit_code_and_says_that_nothing_was_changed(cli, api):
