@@ -83,7 +83,10 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
         def start(name: str, address: tuple[str, int], text: str, *command: str) -> _Running:
             (folder / name).write_text(text)
             log = stack.enter_context((folder / f"{name}.log").open("w"))
-            process = subprocess.Popen([*command, folder / name], env={"HOME": str(folder)}, stdout=log, stderr=log)
+            # Ours is a daemon with a session of its own, and the kernel may share the processor out by session.
+            process = subprocess.Popen(
+                [*command, folder / name], env={"HOME": str(folder)}, stdout=log, stderr=log, start_new_session=True
+            )
             stack.enter_context(process)
             stack.callback(process.kill)
             until(f"{name} listens", lambda: _listens(address), holds=bool)
