@@ -20,7 +20,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import HttpError, Response
+from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit_log import AuditEntry, log_files
 from orchestr8.master.protocols import MasterStreams
@@ -151,7 +151,7 @@ class AuditSearch:
         async with trio.open_nursery() as nursery:
             for master in (self._me, *self._others.names()):
                 nursery.start_soon(ask, master)
-        return Response(body=msgspec.json.encode(merge(findings, wanted.limit)))
+        return json_response(merge(findings, wanted.limit))
 
     def service(self) -> RpcService:
         async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:

@@ -19,7 +19,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import HttpError, Query, Response
+from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.worker_answers import ask_worker
 from orchestr8.store.stored import StoredObject
@@ -60,7 +60,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     async with trio.open_nursery() as nursery:
         for node, of_node in by_node.items():
             nursery.start_soon(_fill, deps, node, of_node, points, step)
-    return Response(body=msgspec.json.encode({"items": items}))
+    return json_response({"items": items})
 
 
 def _target(rest: list[str]) -> tuple[str, str, str]:

@@ -22,7 +22,7 @@ from orchestr8.api.kind import Kind, Subresource
 from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.aggregation.documents import RemoteVersions
-from orchestr8.master.apiserver.messages import Request, Response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
 
@@ -47,24 +47,24 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVe
     aggregated = _aggregated_version(request)
     match parts:
         case ["version"]:
-            return _json_response(version_info())
+            return json_response(version_info())
         case ["api"] if aggregated:
             return _aggregated_answer(served, (), aggregated, core=True)
         case ["apis"] if aggregated:
             return _aggregated_answer(served, remote, aggregated, core=False)
         case ["api"]:
-            return _json_response({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
+            return json_response({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
         case ["apis"]:
             groups = [_group(served, remote, group) for group in _groups(served, remote)]
-            return _json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
+            return json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
         case ["api", version]:
-            return _json_response(_resources(served, "", version))
+            return json_response(_resources(served, "", version))
         case ["apis", group]:
             if group not in _groups(served, remote):
                 raise NotFound(NO_SUCH_RESOURCE)
-            return _json_response({"kind": "APIGroup", "apiVersion": "v1", **_group(served, remote, group)})
+            return json_response({"kind": "APIGroup", "apiVersion": "v1", **_group(served, remote, group)})
         case ["apis", group, version]:
-            return _json_response(_resources(served, group, version))
+            return json_response(_resources(served, group, version))
         case ["openapi", "v3"]:
             return Response(body=_openapi_v3_index(served, remote))
         case ["openapi", "v3", "api", version]:
@@ -93,10 +93,6 @@ def _aggregated_version(request: Request) -> str:
 def _aggregated_answer(served: ServedKinds, remote: RemoteVersions, version: str, *, core: bool) -> Response:
     content_type = f"application/json;g={_AGGREGATED};v={version};as={_AGGREGATED_KIND}"
     return Response(body=_aggregated(served, remote, version, core), content_type=content_type)
-
-
-def _json_response(value: Any) -> Response:
-    return Response(body=msgspec.json.encode(value))
 
 
 def version_info() -> dict[str, str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import urllib.parse
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
@@ -155,6 +155,10 @@ class Response(msgspec.Struct, frozen=True):
     body: bytes = b""
     content_type: str = JSON
     headers: Headers = ()
+
+
+def json_response(value: Any) -> Response:
+    return Response(body=msgspec.json.encode(value))
 
 
 class EagerSend(msgspec.Struct, frozen=True):

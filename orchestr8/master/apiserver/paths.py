@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import msgspec
-
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.master.apiserver import authorization
@@ -13,7 +9,7 @@ from orchestr8.master.apiserver.authentication import ANONYMOUS
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
 from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
-from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response
+from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Identity, Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.verbs import hosts, images, masters
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
@@ -74,7 +70,7 @@ class PathHandler:
         if parts[:3] == ["orchestr8", "v1", "nodes"]:
             return await hosts.control(self._deps, request, parts[3:], identity)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
-            return _json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
+            return json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
         if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:
             return await self._deps.certificates.answer(request, parts[3:], identity)
         if attributes.verb != "get":
@@ -93,14 +89,10 @@ class PathHandler:
             case ["metrics"]:
                 return await self.metrics.answer(request, self._watches.count)
             case ["orchestr8", "v1", "status"]:
-                return _json_response(await self._deps.status_fn())
+                return json_response(await self._deps.status_fn())
             case []:
-                return _json_response({"paths": list(_PATHS)})
+                return json_response({"paths": list(_PATHS)})
         discovery = discover(request, self._catalog.served(self._deps.store.view()))
         if discovery is None:
             raise NotFound(NO_SUCH_RESOURCE)
         return discovery
-
-
-def _json_response(value: Any) -> Response:
-    return Response(body=msgspec.json.encode(value))

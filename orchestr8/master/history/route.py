@@ -19,7 +19,7 @@ from orchestr8.api import differences
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
-from orchestr8.master.apiserver.messages import HttpError, Response
+from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
@@ -59,7 +59,7 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
             return Response(body=entry.after or entry.before)
         case _:
             value = await (question.preview() if method == "GET" else question.revert())
-    return Response(body=msgspec.json.encode(value))
+    return json_response(value)
 
 
 class _Question:

@@ -17,7 +17,7 @@ from orchestr8.api import syntax
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import AnyResponse, Response
+from orchestr8.master.apiserver.messages import AnyResponse, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
@@ -84,7 +84,7 @@ class NotificationRoute:
             error = failure.message
         finally:
             self._testing.remove(channel.namespace)
-        return Response(body=msgspec.json.encode({"master": self._notifier.me, "error": error}))
+        return json_response({"master": self._notifier.me, "error": error})
 
 
 async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
@@ -93,7 +93,7 @@ async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
         await deps.store.read_barrier()
     view = deps.store.view()
     listed = [_described(view, each) for each in channels(view) if namespace in ("", each.namespace)]
-    return Response(body=msgspec.json.encode({"channels": listed}))
+    return json_response({"channels": listed})
 
 
 def _described(view: View, channel: Channel) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from orchestr8.clock import to_seconds
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.master.apiserver.authentication import WAKE_PATH
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.sources import record
@@ -38,20 +38,20 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     """Raises BadRequest, Conflict, Forbidden, LimitExceeded and NotFound."""
     match call.request.method, call.rest:
         case "GET", [] | [_]:
-            return _json({"items": _visible(deps, call)})
+            return json_response({"items": _visible(deps, call)})
         case "PUT", [namespace, name]:
             call.require(_right("create", namespace))
             call.require(_right("update", namespace))
-            return _json(await _add(deps, call, namespace, name))
+            return json_response(await _add(deps, call, namespace, name))
         case "DELETE", [namespace, name]:
             call.require(_right("delete", namespace))
             await deps.store.read_barrier()
             source = _existing(record.read(deps.store.view(), record.key_of(namespace, name)), namespace, name)
             await deps.store.propose(Txn(deps.names.uid(), (), (Delete(source.key),)))
-            return _json(_shown(source))
+            return json_response(_shown(source))
         case "POST", [namespace, name, "sync"]:
             call.require(_right("update", namespace))
-            return _json(_shown(await _request_run(deps, namespace, name)))
+            return json_response(_shown(await _request_run(deps, namespace, name)))
     raise NotFound(NO_SUCH_RESOURCE)
 
 
@@ -151,7 +151,3 @@ def _right(verb: str, namespace: str) -> Attributes:
 
 def _digest(token: str) -> str:
     return hashlib.sha256(token.encode()).hexdigest()
-
-
-def _json(value: Any) -> Response:
-    return Response(body=msgspec.json.encode(value))

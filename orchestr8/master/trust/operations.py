@@ -21,7 +21,7 @@ from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotF
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import Sessions
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.batches import step_batches, transaction
 from orchestr8.master.trust import clients, record, rotation
@@ -84,7 +84,7 @@ class CertificateOperations:
                 result = await self._record_issued(request.json(_IssuedParams))
             case _:
                 raise NotFound(NO_SUCH_RESOURCE)
-        return Response(body=msgspec.json.encode(result))
+        return json_response(result)
 
     async def _report(self) -> dict[str, Any]:
         keeper = self._keeper

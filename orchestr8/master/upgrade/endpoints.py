@@ -23,7 +23,7 @@ from orchestr8.backup.manager import BackupManager
 from orchestr8.clock import Clock, to_seconds
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation
@@ -67,7 +67,7 @@ class UpgradeHandler:
         """Answer a request; ``rest`` is the path behind /orchestr8/v1/upgrade."""
         if not is_admin(identity, self._store.view()):
             raise Forbidden(f'User "{identity.user}" may not upgrade the cluster: only its administrators may')
-        return Response(body=msgspec.json.encode(await self._answer(request, rest)))
+        return json_response(await self._answer(request, rest))
 
     async def _answer(self, request: Request, rest: list[str]) -> dict[str, Any]:
         match request.method, rest:

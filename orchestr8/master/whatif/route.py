@@ -12,7 +12,6 @@ from contextlib import suppress
 from functools import partial
 from weakref import WeakValueDictionary
 
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -20,7 +19,7 @@ from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import BadRequest, NotFound, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import questions
@@ -62,7 +61,7 @@ class WhatIf:
                 outcome = await describe(trial, findings, partial(_may_read, call), without)
         finally:
             self._asking -= Counter([user])
-        return Response(body=msgspec.json.encode(outcome))
+        return json_response(outcome)
 
 
 async def _checked(deps: ApiDeps, call: Call, question: Question) -> Suppose:

@@ -29,7 +29,7 @@ from orchestr8.backup.restore import ReportStep, RestoreStep, restore
 from orchestr8.clock import Clock
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.messages import Identity, Request, Response, Send, StreamResponse
+from orchestr8.master.apiserver.messages import Identity, Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.names import NameGenerator
@@ -60,7 +60,7 @@ class BackupHandler:
             raise Forbidden(f'User "{identity.user}" may not use backups: they hold all secrets of the cluster')
         match request.method, rest:
             case "GET", []:
-                return Response(body=msgspec.json.encode({"masters": await self._peers.list()}))
+                return json_response({"masters": await self._peers.list()})
             case "POST", []:
                 reason = request.json(_BackupParams).reason
                 return _progress_response(lambda _tell: self.keeper.create(reason))
@@ -92,7 +92,7 @@ class BackupHandler:
             length = await trio.to_thread.run_sync(self.keeper.folder.receive, upload, offset, request.body)
         except OSError as error:
             raise _disk_error(error) from error
-        return Response(body=msgspec.json.encode({"bytes": length}))
+        return json_response({"bytes": length})
 
     async def _verify(self, name: str) -> dict[str, Any]:
         return _verification(await self.keeper.verify(name))

@@ -18,7 +18,7 @@ from orchestr8.api.authored import authored_part, with_server_part
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.object_client import Document, ObjectClient, Refused
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget, resource_target
@@ -67,7 +67,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     else:
         before, written = await _replace(client, target, document, edit, options)
     result = {"before": before, "after": await _text(written), "object": written, "warnings": client.warnings}
-    return Response(body=msgspec.json.encode(result))
+    return json_response(result)
 
 
 async def _replace(

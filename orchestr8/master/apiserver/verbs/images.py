@@ -8,14 +8,13 @@ A part is passed to the node at once and is not stored here. An empty part only 
 
 from __future__ import annotations
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Identity, Request, Response
+from orchestr8.master.apiserver.messages import Identity, Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _MESSAGE_BYTES = 256 * 1024
@@ -30,7 +29,7 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
         raise Forbidden(f'User "{identity.user}" may not load images: they end up on every node')
     match request.method, rest:
         case "GET", ["nodes"]:
-            return Response(body=msgspec.json.encode({"nodes": _ready_nodes(deps)}))
+            return json_response({"nodes": _ready_nodes(deps)})
         case "PUT", ["blobs", digest]:
             return await _put(deps, request, digest)
     raise NotFound(NO_SUCH_RESOURCE)
@@ -54,7 +53,7 @@ async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:
             raise Unavailable(
                 f"node {node} did not confirm the part: send an empty part to ask how much it has"
             ) from error
-    return Response(body=msgspec.json.encode(progress))
+    return json_response(progress)
 
 
 def _ready_nodes(deps: ApiDeps) -> list[str]:

@@ -11,14 +11,12 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
-
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.config import Secret
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.errors import CorruptState, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.gateway import GROUP, objects, references
@@ -36,7 +34,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         if tls.secret_name
     }
     dates = {"/".join(key): _dates(view.get(Secret, *key)) for key in sorted(named)}
-    return Response(body=msgspec.json.encode(dates))
+    return json_response(dates)
 
 
 async def answer_for_gateways(deps: ApiDeps, call: Call) -> Response:
@@ -51,7 +49,7 @@ async def answer_for_gateways(deps: ApiDeps, call: Call) -> Response:
                 dates[f"{place}/{named.name}"] = _dates(view.get(Secret, place, named.name))
             else:
                 dates.setdefault(f"{place}/{named.name}", None)
-    return Response(body=msgspec.json.encode(dates))
+    return json_response(dates)
 
 
 def _allowed_namespace(call: Call, group: str, plural: str) -> str:

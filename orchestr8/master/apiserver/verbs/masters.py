@@ -20,7 +20,7 @@ import msgspec
 
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Request, Response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.raft.membership.members import (
     AddMember,
@@ -64,7 +64,7 @@ async def answer(deps: ApiDeps, request: Request, rest: Sequence[str]) -> Respon
             await deps.masters.change(_change(request, path))
         case _:
             raise NotFound(NO_SUCH_RESOURCE)
-    return Response(body=msgspec.json.encode(await deps.masters.describe()))
+    return json_response(await deps.masters.describe())
 
 
 def _change(request: Request, path: Sequence[str]) -> MemberChange:

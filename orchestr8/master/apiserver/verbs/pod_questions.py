@@ -15,7 +15,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
@@ -44,7 +44,7 @@ async def why(deps: ApiDeps, call: Call) -> Response:
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
     shown = problem_json(problem.id, problem) if problem is not None else None
-    return Response(body=msgspec.json.encode({"text": text, "explanation": explanation, "problem": shown}))
+    return json_response({"text": text, "explanation": explanation, "problem": shown})
 
 
 async def reach(deps: ApiDeps, call: Call) -> Response:
@@ -58,7 +58,7 @@ async def reach(deps: ApiDeps, call: Call) -> Response:
 
     around = neighbourhood_of(deps.store.view(), namespace, name, is_visible)
     answer = msgspec.to_builtins(await run_within_cpu_limit(partial(reach_of, around), "the NetworkPolicies"))
-    return Response(body=msgspec.json.encode({**answer, "allNamespaces": is_visible("")}))
+    return json_response({**answer, "allNamespaces": is_visible("")})
 
 
 def _rights_to_see_peers(namespace: str) -> tuple[Attributes, ...]:

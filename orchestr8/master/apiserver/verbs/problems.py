@@ -7,13 +7,11 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any
 
-import msgspec
-
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.problems import Problem, problem_json
@@ -27,7 +25,7 @@ _KINDS = {kind.singular: kind for kind in kinds.KINDS}
 async def answer(deps: ApiDeps, call: Call) -> Response:
     if call.rest or call.request.method != "GET":
         raise NotFound(NO_SUCH_RESOURCE)
-    return Response(body=msgspec.json.encode(await visible_problems(deps, call, call.request.query.text("namespace"))))
+    return json_response(await visible_problems(deps, call, call.request.query.text("namespace")))
 
 
 async def visible_problems(deps: ApiDeps, call: Call, namespace: str = "") -> dict[str, Any]:

@@ -20,7 +20,7 @@ from orchestr8.master import service_accounts
 from orchestr8.master.apiserver.authentication import with_default_group
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import bodies
-from orchestr8.master.apiserver.messages import Request, Response
+from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.pki import bearer_tokens
@@ -87,7 +87,7 @@ class TokenHandler:
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": [bearer_tokens.ALGORITHM],
         }
-        return Response(body=msgspec.json.encode(document))
+        return json_response(document)
 
     def keys(self) -> Response:
         keys = msgspec.json.encode(bearer_tokens.key_set(self._deps.trust.authorities.certificates))

@@ -24,7 +24,7 @@ from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
@@ -75,9 +75,9 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
     owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == owned_kind]
     revisions = revision_list.revisions_among(document, owned)
     if asked:
-        return Response(body=msgspec.json.encode(_way_back(document, revisions, asked[0])))
+        return json_response(_way_back(document, revisions, asked[0]))
     past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
-    return Response(body=msgspec.json.encode({"revisions": revision_rows(list(revisions.values()), past)}))
+    return json_response({"revisions": revision_rows(list(revisions.values()), past)})
 
 
 def revision_rows(revisions: Sequence[Revision], past: Sequence[Rollout]) -> list[RevisionRow]:
