@@ -6,6 +6,7 @@ each change is a line of its own.
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 import re
 import sys
@@ -123,6 +124,11 @@ def print_difference(before: str, after: str, before_name: str, after_name: str)
 def print_warnings(texts: Iterable[str]) -> None:
     for text in texts:
         click.echo(styled("warning: ", "yellow", "bold") + sanitized(text), err=True)
+
+
+def age_of(moment: str) -> str:
+    """Return how long ago a time of the API was."""
+    return format_age(time.time() - dt.datetime.fromisoformat(moment).timestamp())
 
 
 def format_age(seconds: float) -> str:

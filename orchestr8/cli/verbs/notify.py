@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from typing import Any
 from urllib.parse import quote
 
@@ -141,7 +140,6 @@ def _ask(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
 
 
 def _row(channel: dict[str, Any]) -> list[str]:
-    sent = channel["sentAt"] and dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(channel["sentAt"])
-    age = f"{output.format_age(sent.total_seconds())} ago" if channel["sentAt"] else "never"
+    age = f"{output.age_of(channel['sentAt'])} ago" if channel["sentAt"] else "never"
     state = ": ".join(filter(None, (channel["state"], channel["error"])))
     return [channel["namespace"], channel["name"], channel["target"], channel["hears"], age, state]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 import sys
 from typing import Any
 from urllib.parse import quote
@@ -82,7 +81,7 @@ def _show(rows: list[Row]) -> None:
             _healthy(row),
             ",".join(row["images"]),
             row.get("author") or "unknown",
-            _age(row.get("since")),
+            output.age_of(row["since"]) if row.get("since") else "unknown",
             row["changeCause"],
         ]
         for row in rows
@@ -93,12 +92,6 @@ def _healthy(row: Row) -> str:
     if seconds := row.get("healthySeconds"):
         return ("over " if row["isOlder"] else "") + output.format_age(seconds)
     return "unknown" if seconds is None or row["isOlder"] else "never"
-
-
-def _age(since: str | None) -> str:
-    if since is None:
-        return "unknown"
-    return output.format_age((dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(since)).total_seconds())
 
 
 def _ask(item: ResourceRef, rows: list[Row]) -> int:

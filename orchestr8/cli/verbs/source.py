@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 import re
 import time
 from typing import Any
@@ -101,7 +100,7 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
             click.echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
-            click.echo(sanitized(f"{each['name']}: {what}; put back {_age(drift['at'])} ago"))
+            click.echo(sanitized(f"{each['name']}: {what}; put back {output.age_of(drift['at'])} ago"))
 
 
 @source.command()
@@ -148,7 +147,7 @@ def _row(item: Source) -> tuple[Any, ...]:
         item["name"],
         "Failed" if status["error"] else "Ready" if status["commit"] else "Pending",
         status["commit"][:7] or None,
-        _age(status["appliedAt"]) if status["appliedAt"] else None,
+        output.age_of(status["appliedAt"]) if status["appliedAt"] else None,
         len(status["objects"]),
         len(status["drift"]),
         item["owner"],
@@ -158,10 +157,6 @@ def _row(item: Source) -> tuple[Any, ...]:
 
 def _objects(item: Source) -> str:
     return output.format_count(len(item["status"]["objects"]), "object")
-
-
-def _age(moment: str) -> str:
-    return output.format_age(time.time() - dt.datetime.fromisoformat(moment).timestamp())
 
 
 def _path(cluster: Cluster, *name: str) -> str:
