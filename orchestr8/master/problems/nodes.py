@@ -36,7 +36,8 @@ def _not_ready(node: Node) -> Problem:
     since = ready.last_transition_time if ready is not None else node.metadata.creation_timestamp
     is_heard = ready is not None and ready.status == "False"
     if is_heard and runtime is not None and runtime.status == "False":
-        return msgspec.structs.replace(podman_silent(name, of_systemd=True), since=since)
+        podmans_words = (runtime.message or "").partition(": ")[2]
+        return msgspec.structs.replace(podman_silent(name, podmans_words, of_systemd=True), since=since)
     why = ready.message if is_heard and ready is not None and ready.message else "its worker is silent"
     return Problem(
         reason="NodeNotReady",

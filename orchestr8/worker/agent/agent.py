@@ -295,7 +295,7 @@ async def run_on(
         nursery.start_soon(loader.run)
         nursery.start_soon(newest.run)
         nursery.start_soon(session.run)
-        nursery.start_soon(pods.adopt_running_pods)
+        nursery.start_soon(pods.adopt_running_pods, status.listed)
         with trio.move_on_after(_PATIENCE_SECONDS):
             await pods.adopted.wait()
         task_status.started(

@@ -20,6 +20,7 @@ from orchestr8.worker.runtime.processes import ProcessWatcher, is_conmon
 SETTLE_SECONDS = 5  # how long conmon may take after the end of a process to write its exit code
 _SETTLE_POLL_SECONDS = 0.01
 _INSPECT_TRIES = 10
+_GONE = ("no such container", "container not known", "layer not known")
 
 
 class PodmanContainers:
@@ -41,13 +42,13 @@ class PodmanContainers:
         """Return Podman's own description of a container.
 
         Podman fails if the process dies meanwhile ("read /proc/N/cgroup: no such process"), so try again then.
-        If the container is removed meanwhile, it answers 500 instead of 404.
+        If the container is removed meanwhile, or its removal was interrupted, it answers 500 instead of 404.
         """
         for _ in range(_INSPECT_TRIES - 1):
             try:
                 return await self._report_once(container_id)
             except RuntimeFailed as error:
-                if "no such container" in error.message:
+                if any(words in error.message for words in _GONE):
                     raise ContainerNotFound(error.message) from error
                 if "no such process" not in error.message:
                     raise

@@ -21,6 +21,10 @@ def test_what_only_a_real_podman_can_show(run_inside: RunInside) -> None:
     run_inside("tests/cluster/runtime/inside/real.py")
 
 
+def test_what_an_interrupted_podman_leaves_is_removed(run_inside: RunInside) -> None:
+    run_inside("tests/cluster/runtime/inside/leftovers.py")
+
+
 def test_the_whole_agent_on_podman_and_the_kernels_network(run_inside: RunInside) -> None:
     run_inside("tests/cluster/runtime/inside/node.py")
 

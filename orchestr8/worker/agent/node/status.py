@@ -81,6 +81,7 @@ class NodeStatusManager:
         self._images: list[Image] = []
         self._answered_at = context.clock.monotonic_seconds()
         self._answers = True
+        self._listing_problem = ""
         self._stopping = False
 
     def node(self) -> Node:
@@ -96,6 +97,12 @@ class NodeStatusManager:
         reported = {condition.type: condition.status for condition in copy.status.conditions}
         own = {condition.type: condition.status for condition in self._status.conditions}
         if reported.get("Ready") != own.get("Ready"):
+            self._woken.set()
+
+    def listed(self, problem: str) -> None:
+        """Take notice of why the runtime does not tell what runs, without which no pod starts; empty: it has told."""
+        if problem != self._listing_problem:
+            self._listing_problem = problem
             self._woken.set()
 
     async def run(self) -> None:
@@ -121,13 +128,15 @@ class NodeStatusManager:
             with trio.fail_after(look_seconds):
                 self._runtime_version = self._runtime_version or await context.runtime.version()
                 self._images = await context.runtime.images.list()
-            self._answered_at, self._answers = now, True
+            self._answers = not self._listing_problem
+            self._answered_at = now if self._answers else self._answered_at
         except (RuntimeUnavailable, RuntimeFailed, trio.TooSlowError) as error:
             self._answers = False
             get_logger().warning("the runtime is silent", why=str(error) or f"no answer in {look_seconds:.0f} s")
         await self._devices.refresh(context.host)
         has_haproxy = await context.host.has_haproxy()
         silent = context.clock.monotonic_seconds() - self._answered_at > SILENT_SECONDS
+        why = f": {self._listing_problem}" if self._listing_problem else ""
         self._status = node_status(
             context.settings,
             self._node_ips(),
@@ -139,7 +148,7 @@ class NodeStatusManager:
             network=self._network(),
             newest=self._newest(self._images),
             runtime_version=self._runtime_version,
-            runtime_problem="podman does not answer" if silent else "",
+            runtime_problem=f"podman does not answer{why}" if silent else "",
             stopping=self._stopping,
             has_haproxy=has_haproxy,
             before=self._status,

@@ -67,8 +67,11 @@ class PodManager:
         self._held = False
         self._swept = False
 
-    async def adopt_running_pods(self) -> None:
-        """Find what the runtime has of ours at the start, however long that takes; only then pods are looked after."""
+    async def adopt_running_pods(self, listed: Callable[[str], None]) -> None:
+        """Find what the runtime has of ours at the start, however long that takes; only then pods are looked after.
+
+        ``listed`` gets the reason of each failure, and an empty text at last.
+        """
         why = ""
         while not self.adopted.is_set():
             try:
@@ -78,7 +81,9 @@ class PodManager:
                 if error.message != why:
                     get_logger().warning("pods wait for the runtime to tell what runs", why=error.message)
                 why = error.message
+                listed(why)
                 await trio.sleep(_RETRY_SECONDS)
+        listed("")
         self.reconcile(before=self._context.assignments(), confirmed=False)
 
     def _adopt(self, sandboxes: list[Sandbox]) -> None:

@@ -120,6 +120,10 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
             "node w1 is not ready for pods: Podman's service does not answer, for 5 m. Next, on w1: systemctl restart",
         ),
         (
+            [node(condition("Ready", "False"), condition("RuntimeReady", "False", message="no answer: it is locked"))],
+            "node w1 is not ready for pods: Podman's service does not answer (it is locked), for 5 m",
+        ),
+        (
             [node(condition("Ready", "False", message="the host is shutting down"), condition("RuntimeReady", "True"))],
             "node w1 is not ready: the host is shutting down, for 5 m.",
         ),

@@ -657,6 +657,19 @@ async def test_an_agent_that_starts_while_the_runtime_is_silent_tells_the_master
         assert w.network.addresses["uid-new"] != w.network.addresses["uid-web"]
 
 
+async def test_a_node_whose_runtime_answers_but_lists_nothing_is_not_ready(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        w.runtime.fail = lambda verb: RuntimeFailed("database is locked") if verb == "list_sandboxes" else None
+        await w.start_agent()
+        with trio.fail_after(30):
+            await w.cluster.until(lambda: w.cluster.condition("Ready") == "False")
+        assert w.cluster.condition("RuntimeReady") == "False"
+        w.cluster.put(pod())
+        w.runtime.fail = lambda verb: None
+        with trio.fail_after(10):
+            await w.cluster.until(lambda: w.cluster.ready("uid-web") and w.cluster.condition("Ready") == "True")
+
+
 async def test_a_container_starts_again_on_the_files_it_had_when_their_config_map_is_gone(
     autojump_clock: MockClock,
 ) -> None:

@@ -1,0 +1,103 @@
+"""Test inside a host that pods run again after Podman was stopped between two of its writes.
+
+Each state is made by taking one of Podman's files back, which is what a power cut before that write leaves.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from orchestr8.worker.runtime.base import (
+    LABEL_POD_UID,
+    ContainerPhase,
+    ContainerSpec,
+    RuntimeFailed,
+    Sandbox,
+    SandboxSpec,
+)
+from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
+from tests.cluster.runtime.inside.real import IMAGE, SOCKET
+
+UID = "7cbce756-ed39-4783-9c12-c8539eee70a9"
+SANDBOX = SandboxSpec(pod_uid=UID, namespace="default", name="web", hostname="web")
+MAIN = ContainerSpec(name="main", attempt=0, image=IMAGE, command=("sleep", "600"))
+
+
+def podman(*arguments: str) -> list[str]:
+    return subprocess.run(["podman", *arguments], capture_output=True, text=True, check=True).stdout.split()
+
+
+@pytest.fixture(scope="module")
+def storage() -> Path:
+    return Path(*podman("info", "--format={{.Store.GraphRoot}}"))
+
+
+@contextmanager
+def database_taken_back(storage: Path) -> Iterator[None]:
+    (file,) = (each for each in (storage / "libpod" / "bolt_state.db", storage / "db.sql") if each.exists())
+    before = file.read_bytes()
+    yield
+    file.write_bytes(before)
+
+
+def strike_from_storage(storage: Path, name: str, *, only_its_layer: bool) -> None:
+    containers = storage / "overlay-containers" / "containers.json"
+    (record,) = (each for each in json.loads(containers.read_text()) if name in each["names"])
+    file = storage / "overlay-layers" / "layers.json" if only_its_layer else containers
+    struck = record["layer" if only_its_layer else "id"]
+    records = json.loads(file.read_text())
+    assert struck in [each["id"] for each in records]
+    file.write_text(json.dumps([each for each in records if each["id"] != struck]))
+
+
+async def runs_and_leaves_nothing(runtime: PodmanRuntime, sandbox: Sandbox) -> None:
+    state = await runtime.start_container(await runtime.create_container(sandbox, MAIN))
+    assert state.phase is ContainerPhase.RUNNING
+    await runtime.remove_sandbox(sandbox.id)
+    assert podman("ps", "--all", "--external", "-q") == podman("pod", "ps", "-q") == []
+
+
+@pytest.mark.parametrize("only_its_layer", [False, True])
+@pytest.mark.parametrize("name", ["infra", "main-0"])
+async def test_a_container_that_the_storage_has_lost(storage: Path, name: str, only_its_layer: bool) -> None:
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(SANDBOX)
+        await runtime.create_container(sandbox, MAIN)
+    strike_from_storage(storage, f"o8-{UID}-{name}", only_its_layer=only_its_layer)
+    async with open_podman(SOCKET) as runtime:
+        listed = [(each.id, each.containers) for each in await runtime.list_sandboxes()]
+        assert listed == ([] if name == "infra" else [(sandbox.id, ())])
+        await runs_and_leaves_nothing(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
+
+
+async def test_a_container_that_only_the_storage_knows(storage: Path) -> None:
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(SANDBOX)
+    with database_taken_back(storage):
+        async with open_podman(SOCKET) as runtime:
+            await runtime.create_container(sandbox, MAIN)
+        podman("create", "--network=none", "--name=o8-of-others", IMAGE, "true")
+    async with open_podman(SOCKET) as runtime:
+        await runtime.list_sandboxes()
+        assert sorted(podman("ps", "--all", "--external", "--format={{.Names}}")) == [f"o8-{UID}-infra", "o8-of-others"]
+        podman("rm", "--force", "o8-of-others")
+        await runs_and_leaves_nothing(runtime, sandbox)
+
+
+async def test_a_pod_without_its_first_process_that_appears_while_the_worker_runs() -> None:
+    async with open_podman(SOCKET) as runtime:
+        await runtime.list_sandboxes()
+        podman("pod", "create", "--infra=false", f"--name=o8-{UID}", f"--label={LABEL_POD_UID}={UID}")
+        podman("pod", "create", "--infra=false", "--name=of-others")
+        with pytest.raises(RuntimeFailed, match="already exists"):
+            await runtime.create_sandbox(SANDBOX)
+        assert await runtime.list_sandboxes() == []
+        assert podman("pod", "ps", "--format={{.Name}}") == ["of-others"]
+        podman("pod", "rm", "of-others")
+        await runs_and_leaves_nothing(runtime, await runtime.create_sandbox(SANDBOX))
