@@ -66,6 +66,8 @@ class LocalMembership(Protocol):
     def log_ends(self) -> LogEnds: ...
     @property
     def level(self) -> int: ...
+    @property
+    def leads(self) -> bool: ...
 
 
 class PeerTransport:
@@ -214,17 +216,22 @@ class PeerTransport:
         if hello.members.epoch > self._membership.members.epoch:
             self.superseded_by.add(name)
         membership = self._membership
-        check_membership(
-            self._me, membership.members, membership.members_index, name, hello, membership.committed_members
-        )
+        known = (membership.members, membership.members_index)
+        check_membership(self._me, *known, name, hello, membership.committed_members, leads=membership.leads)
         check_feature_level(self._me, membership.level, name, hello.level)
-        self.on_log_end_reported(name, hello.yours)
+        if hello.members.is_member(self._me, membership.id):  # else it speaks of a former incarnation
+            self.on_log_end_reported(name, hello.yours)
         self.versions[name] = hello.version
         self._record_address(name, hello.address)
         if name in self._senders:
             self._senders[name].hurry()
         self._end_session(name)  # it has dialed again: messages of the old stream must not mix with the new one's
         session = self._sessions[name] = trio.CancelScope()
+
+        def counts(message: Message) -> bool:
+            """Tell whether to take a message: what a replaced master holds says nothing of its successor's log."""
+            member = membership.members.members.get(name)
+            return member is None or member.id == hello.id or message["type"] != "next_node_idx"
 
         def take(batch: Any) -> bool:
             if self._sessions.get(name) is not session or not self._inbox.has_capacity:
@@ -234,7 +241,7 @@ class PeerTransport:
             except (RemoteProtocolError, TypeError):
                 return False  # the loop below parses them again and tells the peer
             self.refusal_reasons.pop(name, None)  # it answers, so it listens
-            self._inbox.receive(name, parsed)
+            self._inbox.receive(name, [message for message in parsed if counts(message)])
             return True
 
         stream.handle_immediately(take)
@@ -243,8 +250,8 @@ class PeerTransport:
                 if not isinstance(batch, list):
                     raise RemoteProtocolError("raft: a stream message is a list of messages")
                 self.refusal_reasons.pop(name, None)  # it answers, so it listens
-                for value in batch:
-                    await self._inbox.received(name, messages.parse(value))
+                for message in filter(counts, map(messages.parse, batch)):
+                    await self._inbox.received(name, message)
 
     def _record_address(self, name: str, address: str) -> None:
         """Record the address at which ``name`` says it is reached ("" from an older version).

@@ -40,12 +40,20 @@ def check_feature_level(me: str, level: int, peer: str, known: int) -> None:
 
 
 def check_membership(
-    me: str, mine: Members, mine_index: int, peer: str, hello: Hello, committed: Members | None = None
+    me: str,
+    mine: Members,
+    mine_index: int,
+    peer: str,
+    hello: Hello,
+    committed: Members | None = None,
+    *,
+    leads: bool = False,
 ) -> None:
     """Return if ``peer`` may take part, else raise Superseded or Forbidden with what its operator can do.
 
     ``committed`` are the last committed members here. Whoever is among them takes part, although a newer entry that may
-    yet be overruled says otherwise.
+    yet be overruled says otherwise. Only a master that ``leads`` tells an invited one to set its data aside: any other
+    may not have heard yet that this very incarnation has taken the invitation.
     """
     theirs = hello.members
     if theirs.epoch < mine.epoch:
@@ -64,6 +72,8 @@ def check_membership(
     if hello.members_index > mine_index and theirs.is_member(peer, hello.id):
         return
     if mine.is_member(peer, INVITED):
+        if not leads:
+            raise Forbidden(f"{me} has not heard yet that {peer} has joined")
         raise Superseded(f"{peer} was added again: its old data is not used, it takes a fresh copy")
     raise Forbidden(
         f"{peer} is no member of this cluster (any more): it was removed, or came back without its data;"

@@ -25,11 +25,13 @@ def test_what_came_with_a_snapshot_counts_as_known_up_to_its_index() -> None:
     check_membership("m1", INVITING, 10, "m3", Hello("new", "c:1", log.newest, log.newest_index))
 
 
-def test_an_old_folder_of_who_was_added_anew_is_told_to_take_a_fresh_copy() -> None:
+def test_an_old_folder_of_who_was_added_anew_is_told_to_take_a_fresh_copy_by_the_leader_alone() -> None:
+    hello = Hello("old", "c:1", founding_members({**BEFORE.addresses, "m3": "c:1"}), 0)
     with pytest.raises(Superseded, match="fresh copy"):
-        check_membership(
-            "m1", INVITING, 10, "m3", Hello("old", "c:1", founding_members({**BEFORE.addresses, "m3": "c:1"}), 0)
-        )
+        check_membership("m1", INVITING, 10, "m3", hello, leads=True)
+    with pytest.raises(Forbidden, match="not heard yet") as refused:
+        check_membership("m1", INVITING, 10, "m3", hello)
+    assert not isinstance(refused.value, Superseded)
 
 
 def test_who_was_removed_is_refused() -> None:

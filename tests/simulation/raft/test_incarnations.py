@@ -1,0 +1,59 @@
+"""Test that a master which has begun anew is never confused with its former self."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from orchestr8.raft.membership.members import INVITED, AddMember, ReplaceMember
+from tests.simulation.raft.cluster import put, running
+from tests.simulation.raft.disk import SimDisk
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_two_that_join_at_once_take_one_copy_each(autojump_clock: MockClock, seed: int) -> None:
+    """The one that is first knows the other as invited, which must not be taken for an order to begin anew."""
+    async with running(size=1, seed=seed) as cluster:
+        leader = cluster.stores[await cluster.wait_leader()]
+        for name in ("m2", "m3"):
+            await leader.change_members(AddMember(name, f"{name}:7443"))
+            cluster.members = {**cluster.members, name: f"{name}:7443"}
+            cluster.disks[name] = SimDisk(cluster.random)
+        cluster.launch("m2", "m3")
+        seen = set()
+        for _ in range(400):
+            seen |= {(name, each.id) for name, each in leader.members().members.items() if each.id != INVITED}
+            await trio.sleep(0.05)
+        assert sorted(name for name, _ in seen) == list(leader.members().voters) == ["m1", "m2", "m3"]
+        assert not leader.status().stale_disks
+
+
+async def test_what_a_replaced_master_acknowledges_does_not_count_for_its_successor(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        name = await cluster.wait_leader()
+        leader = cluster.stores[name]
+        replaced, other = (each for each in cluster.members if each != name)
+        await cluster.propose(name, put("before"))
+        cluster.network.slow(name, other, 0.5, 1.0)  # the former one is let in while the change is not committed
+        await leader.change_members(ReplaceMember(replaced, "never-started", cluster.members[replaced]))
+        await cluster.propose(name, put("after"))
+        await trio.sleep(3)
+        assert leader.members().learners == (replaced,)
+
+
+async def test_one_that_lags_behind_does_not_remind_a_successor_of_its_former_log(autojump_clock: MockClock) -> None:
+    async with running(size=5) as cluster:
+        lost = await cluster.wait_leader()
+        await cluster.propose(lost, put("before"))
+        await cluster.converge()
+        await cluster.kill(lost)
+        leader = await cluster.wait_leader()
+        lagging = next(each for each in cluster.members if each not in (lost, leader))
+        cluster.network.isolate(lagging, set(cluster.members) - {lost})
+        cluster.network.slow(leader, lost, 1.0, 20.0)  # so that the successor's log stays empty for a while
+        cluster.disks[lost].lose()
+        cluster.launch(lost)
+        await trio.sleep(30)
+        assert cluster.stores[lost].members().members[lost].id
+        assert not cluster.stores[lost].status().stale_disks
