@@ -87,9 +87,9 @@ class PullRecords(msgspec.Struct, frozen=True, kw_only=True):
         entries = {}
         for identifier, entry in self.images.items():
             image = listed.get(identifier)
-            if image is None:
+            if image is None and entry.last_used < now:  # a pull that ended later may be missing from the listing
                 continue
-            if image.used != entry.in_use:
+            if image is not None and image.used != entry.in_use:
                 entry = msgspec.structs.replace(entry, in_use=image.used, last_used=max(entry.last_used, now))
             entries[identifier] = entry
         private = {key: entry for key, entry in self.private.items() if key in listed or entry.pulled_at >= now}

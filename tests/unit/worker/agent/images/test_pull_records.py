@@ -86,6 +86,11 @@ def test_an_image_that_is_gone_is_forgotten_and_an_unreadable_file_forgets_all()
     assert pull_records.load(b"{") == pull_records.load(None) == PullRecords()
 
 
+def test_an_image_whose_pull_ended_during_a_listing_is_still_removed_later() -> None:
+    known = PullRecords().with_pulled(image("a"), "r.lab/a:1", (), 10.0).after_listing([], 9.0)
+    assert removed(known, [image("a")], SETTINGS, FULL) == ["r.lab/a:1"]
+
+
 def test_a_private_image_is_not_had_by_its_digest_under_another_name_and_its_record_goes_with_it() -> None:
     both = Image(id="1", names=("r.lab/private:1", "r.lab/public:1"), size_bytes=1)
     records = PullRecords().opened_by(both, "r.lab/private", ["login"], 10.0)
