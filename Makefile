@@ -19,7 +19,8 @@ BIN := $(VENV)/bin
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
-                 zstd zsh fish bash-completion mandoc man-db chromium fonts-dejavu-core git openssh-client
+                 zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
+                 openssh-client
 BENCH_PACKAGES := wrk etcd-server
 
 .PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean

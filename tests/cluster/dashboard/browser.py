@@ -56,8 +56,12 @@ def _axe() -> str:
 
 
 @contextmanager
-def chromium(network: AbstractContextManager[None] | None = None) -> Iterator[Browser]:
-    """Start the browser. It stays in the network namespace that ``network`` enters, and can resolve no name."""
+def chromium(network: AbstractContextManager[None] | None = None, *, whole: bool = True) -> Iterator[Browser]:
+    """Start the browser. It stays in the network namespace that ``network`` enters, and can resolve no name.
+
+    Unless ``whole``, it is Chromium's headless shell: the same engine without a window and address bar for each
+    profile, which take more processor time than the pages.
+    """
     with network or nullcontext():
         playwright = sync_playwright().start()
     try:
@@ -66,7 +70,8 @@ def chromium(network: AbstractContextManager[None] | None = None) -> Iterator[Br
             "--no-proxy-server",
             "--host-resolver-rules=MAP *.* ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 10.*",
         ]
-        browser = playwright.chromium.launch(executable_path="/usr/bin/chromium", args=flags)
+        program = "/usr/bin/chromium" if whole else "/usr/bin/chromium-headless-shell"
+        browser = playwright.chromium.launch(executable_path=program, args=flags)
         yield browser
         browser.close()
     finally:

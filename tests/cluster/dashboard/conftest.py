@@ -17,7 +17,7 @@ from tests.cluster.space import Space, space
 
 @pytest.fixture(scope="package")
 def browser(shared_cluster):
-    with chromium(entered(shared_cluster.lab.segment)) as started:
+    with chromium(entered(shared_cluster.lab.segment), whole=False) as started:
         yield started
 
 
