@@ -9,10 +9,13 @@ from __future__ import annotations
 import copy
 import http.client
 import json
+import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8.client import access
@@ -26,6 +29,7 @@ patience = 1.0  # a factor for every wait here: the demo has more, since machine
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
 _LONGEST_PAUSE_SECONDS = 0.1
+_KEEP_SECONDS = 1.0  # so that a wait soon sees what only a new connection shows, such as a refused certificate
 
 PODS = "/api/v1/namespaces/default/pods"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -42,6 +46,30 @@ class Refused(Exception):
 
 class Unreachable(Exception):
     """No master answered."""
+
+
+class _Request(NamedTuple):
+    method: str
+    path: str
+    payload: str | None
+    media_type: str
+    timeout_seconds: float
+
+
+class _Kept:
+    """Holds the connections that the looks of one wait share, since a handshake costs more than most answers."""
+
+    def __init__(self) -> None:
+        self.connections: dict[tuple[ssl.SSLContext, str, float], http.client.HTTPSConnection] = {}
+        self.since = time.monotonic()
+
+    def close(self) -> None:
+        while self.connections:
+            self.connections.popitem()[1].close()
+        self.since = time.monotonic()
+
+
+_kept: ContextVar[_Kept | None] = ContextVar("kept", default=None)
 
 
 class Api:
@@ -77,7 +105,9 @@ class Api:
         timeout_seconds: float = 2,
     ) -> dict[str, Any]:
         """Raises Refused, or Unreachable when no master answers within ``timeout_seconds`` each."""
-        return self._inside(self._try_all, method, path, body, media_type, timeout_seconds)
+        kept = _kept.get() if method == "GET" else None
+        payload = None if body is None else json.dumps(body)
+        return self._inside(self._try_all, _Request(method, path, payload, media_type, timeout_seconds), kept)
 
     def open_stream(self, master_ip: str, path: str) -> tuple[http.client.HTTPSConnection, http.client.HTTPResponse]:
         """An answer of one master that comes piece by piece: a watch. The caller closes the connection."""
@@ -92,30 +122,33 @@ class Api:
             raise Refused(answer.status, answer.read().decode(errors="replace"))
         return connection, answer
 
-    def _try_all(self, method: str, path: str, body: object, media_type: str, timeout_seconds: float) -> dict[str, Any]:
+    def _try_all(self, request: _Request, kept: _Kept | None) -> dict[str, Any]:
         errors = []
         for server in list(self._servers):
             try:
-                return self._ask(server, method, path, body, media_type, timeout_seconds)
+                return self._ask(server, request, kept)
             except (OSError, http.client.HTTPException) as error:
                 errors.append(f"{server}: {error!r}")
                 self._servers.remove(server)
                 self._servers.append(server)
         raise Unreachable("; ".join(errors))
 
-    def _ask(
-        self, server: str, method: str, path: str, body: object, media_type: str, timeout_seconds: float
-    ) -> dict[str, Any]:
-        place = urlsplit(server)
-        connection = http.client.HTTPSConnection(
-            place.hostname or "", place.port, timeout=timeout_seconds * patience, context=self._context
+    def _ask(self, server: str, request: _Request, kept: _Kept | None) -> dict[str, Any]:
+        place, key = urlsplit(server), (self._context, server, request.timeout_seconds)
+        connection = (kept and kept.connections.pop(key, None)) or http.client.HTTPSConnection(
+            place.hostname or "", place.port, timeout=request.timeout_seconds * patience, context=self._context
         )
         try:
-            payload = None if body is None else json.dumps(body)
-            connection.request(method, path, payload, {"Content-Type": media_type, "Accept": "application/json"})
+            headers = {"Content-Type": request.media_type, "Accept": "application/json"}
+            connection.request(request.method, request.path, request.payload, headers)
             answer = connection.getresponse()
             text = answer.read()
-        finally:
+        except BaseException:
+            connection.close()
+            raise
+        if kept:
+            kept.connections[key] = connection
+        else:
             connection.close()
         if answer.status >= 300 and answer.headers.get_content_type() == "text/plain":
             raise Refused(answer.status, text.decode())  # how kube-apiserver speaks of a group it does not know yet
@@ -130,21 +163,34 @@ def until(
 ) -> T:
     """Look until what is seen ``holds``, and return it. An API that cannot be reached just now is looked at again.
 
-    The pause grows from ``step`` with the wait: each look costs a handshake, on the cores that the cluster needs.
+    The pause grows from ``step`` with the wait: each look takes from the cores that the cluster needs.
     """
     began = time.monotonic()
     deadline = began + seconds * patience
     seen: T | Exception
-    while True:
-        try:
-            seen = look()
-            if holds(seen):
-                return seen
-        except (Unreachable, Refused) as error:
-            seen = error
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds * patience:g} s: {what}; at last: {str(seen)[:3000]}")
-        time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - began) / 10)))
+    with _keeping_connections() as kept:
+        while True:
+            try:
+                seen = look()
+                if holds(seen):
+                    return seen
+            except (Unreachable, Refused) as error:
+                seen = error
+            if time.monotonic() > deadline:
+                raise AssertionError(f"not within {seconds * patience:g} s: {what}; at last: {str(seen)[:3000]}")
+            time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - began) / 10)))
+            if time.monotonic() > kept.since + _KEEP_SECONDS:
+                kept.close()
+
+
+@contextmanager
+def _keeping_connections() -> Iterator[_Kept]:
+    token = _kept.set(kept := _Kept())
+    try:
+        yield kept
+    finally:
+        _kept.reset(token)
+        kept.close()
 
 
 def is_ready(thing: dict[str, Any]) -> bool:

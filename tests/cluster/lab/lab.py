@@ -38,6 +38,7 @@ class Lab:
         self._keep = keep
         self._hosts: dict[str, Host] = {}
         self._outside: list[subprocess.Popen[Any]] = []
+        self._with_faults: set[str] = set()  # the hosts that may have the table of faults
 
     # -- lifetime -----------------------------------------------------------------------------------
 
@@ -156,13 +157,15 @@ class Lab:
 
     def heal(self) -> None:
         """Removes every fault on every host that is on."""
-        for name, host in self._hosts.items():
-            if host.is_on:
+        for name in sorted(self._with_faults):
+            if self._hosts[name].is_on:
                 self._nft(name, f"table {_FAULT_TABLE}\ndelete table {_FAULT_TABLE}\n")
+            self._with_faults.discard(name)
 
     # -- building -----------------------------------------------------------------------------------
 
     def _nft(self, name: str, text: str) -> None:
+        self._with_faults.add(name)
         run("nsenter", f"--net=/run/netns/{self._hosts[name].netns}", "nft", "-f", "-", stdin=text)
 
     def _build(self) -> None:
