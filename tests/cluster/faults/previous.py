@@ -26,7 +26,7 @@ def unpacked(folder: Path) -> list[str]:
         archive.extractall(folder)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     subprocess.run([*pip, f"--target={folder}", *LIBRARIES], check=True)
-    program = ["env", f"PYTHONPATH={folder}", "PYTHONDONTWRITEBYTECODE=1", sys.executable]
+    program = ["env", f"PYTHONPATH={folder}", sys.executable]
     where = subprocess.run(
         [*program, "-c", "import orchestr8; print(orchestr8.__file__)"],
         capture_output=True,
