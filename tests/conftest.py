@@ -5,12 +5,15 @@ Programs under test can be interrupted, also when the tests run as a job in a sh
 
 from __future__ import annotations
 
+import gc
+import os
 import signal
 from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.go import QUICK_START
 from tests.kubernetes.server import Server
 
 settings.register_profile(
@@ -23,6 +26,13 @@ settings.register_profile(
 settings.load_profile("orchestr8")
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
+os.environ.update(QUICK_START)
+
+
+def pytest_collection_finish() -> None:
+    """Spare the collector of garbage the modules and the tests, which stay to the end."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")

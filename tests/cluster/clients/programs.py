@@ -19,6 +19,9 @@ from types import TracebackType
 import pyte
 import yaml
 
+from tests.cluster.api import until
+from tests.go import QUICK_START
+
 BIN = Path(sys.executable).parent
 _COMMAND_SECONDS = 60
 _SCREEN_SECONDS = 30.0
@@ -58,10 +61,14 @@ class Program:
 
     @property
     def environment(self) -> dict[str, str]:
-        return {"PATH": os.environ["PATH"], "HOME": str(self.home), "KUBECONFIG": str(self.kubeconfig)}
+        return {"PATH": os.environ["PATH"], "HOME": str(self.home), "KUBECONFIG": str(self.kubeconfig), **QUICK_START}
 
     def out(self, *words: str) -> str:
         return self(*words).stdout.strip()
+
+    def until(self, words: Sequence[str], holds: Callable[[str], bool]) -> str:
+        """Run the program again and again until what it prints ``holds``, and return that."""
+        return until(f"`{self.name} {' '.join(words)}` says it", lambda: self.out(*words), holds=holds, step=0.2)
 
     @contextmanager
     def running(self, *words: str, env: dict[str, str] | None = None) -> Iterator[subprocess.Popen[str]]:

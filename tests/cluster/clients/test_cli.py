@@ -7,8 +7,6 @@ import datetime as dt
 import json
 import re
 import signal
-import time
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -32,7 +30,6 @@ from tests.cluster.clients.objects import (
 )
 from tests.cluster.clients.programs import Program, kubeconfig_of
 
-_PATIENCE_SECONDS = 30
 LAST_APPLIED = r"jsonpath={.metadata.annotations.kubectl\.kubernetes\.io/last-applied-configuration}"
 
 
@@ -42,13 +39,6 @@ def _text(*objects: Object) -> str:
 
 def _apply(program: Program, *objects: Object, words: tuple[str, ...] = ()) -> str:
     return program("apply", *words, "-f", "-", stdin=_text(*objects)).stdout
-
-
-def _until(program: Program, words: tuple[str, ...], holds: Callable[[str], bool]) -> str:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
-    while not holds(observed := program.out(*words)):
-        assert time.monotonic() < deadline, f"{program.name} {' '.join(words)} still says {observed!r}"
-    return observed
 
 
 def _runs(kubectl: Program, obj: Object) -> None:
@@ -120,7 +110,7 @@ def test_apply_can_wait_until_all_runs(cli: Program) -> None:
     output = _apply(cli, deployment(replicas=2), words=("--wait", "--timeout=40s"))
     assert output.splitlines()[-1] == "deployment web rolled out: 2 of 2 available"
     _apply(cli, deployment("never", image=NO_IMAGE))
-    _until(cli, ("get", "pods", "-l", "app=never"), lambda observed: "Pull" in observed)
+    cli.until(("get", "pods", "-l", "app=never"), lambda observed: "Pull" in observed)
     never = cli("apply", "--wait", "--timeout=1s", "-f", "-", stdin=_text(deployment("never", image=NO_IMAGE)), code=7)
     assert "error: deployment never: 0 of 2 new replicas available" in never.stderr
     assert NO_IMAGE in never.stderr and "image load" in never.stderr
@@ -221,10 +211,10 @@ def test_get_watch_shows_changes_as_they_come(cli: Program) -> None:
 
 def test_describe_tells_what_an_object_is_and_what_happened_to_it(cli: Program, kubectl: Program) -> None:
     _apply(cli, deployment(), service(), words=("--wait",))
-    assert "ScalingReplicaSet" in _until(cli, ("describe", "deploy/web"), lambda text: "Scaled up" in text)
+    assert "ScalingReplicaSet" in cli.until(("describe", "deploy/web"), lambda text: "Scaled up" in text)
     assert "State:      deployment web rolled out: 2 of 2 available" in cli.out("describe", "deploy", "web")
     name = _names(cli, "pods")[0]
-    described = _until(cli, ("describe", name), lambda text: "Started container main" in text)
+    described = cli.until(("describe", name), lambda text: "Started container main" in text)
     node = kubectl.out("get", name, "-o", "jsonpath={.spec.nodeName}")
     assert f"State:      Running, on {node}" in described and IMAGE in described
     assert "ClusterIP 10." in cli.out("describe", "svc/web") and "ports 80/TCP" in cli.out("describe", "svc/web")
@@ -256,7 +246,7 @@ def test_delete_with_each_cascade(cli: Program, cascade: str) -> None:
         (remaining,) = _names(cli, "replicasets")
         assert json.loads(cli.out("get", remaining, "-o", "json"))["metadata"].get("ownerReferences", []) == []
         cli("delete", "rs", "--all")
-    _until(cli, ("get", "rs,pods", "-o", "name"), lambda text: text == "")
+    cli.until(("get", "rs,pods", "-o", "name"), lambda text: text == "")
 
 
 def test_delete_of_what_a_file_names_by_label_and_with_a_finalizer(cli: Program, tmp_path: Path) -> None:
@@ -276,7 +266,7 @@ def test_delete_of_what_a_file_names_by_label_and_with_a_finalizer(cli: Program,
     assert "configmap/c is still there" in output and "next:" in output
     del held["metadata"]["finalizers"]
     _apply(cli, held)
-    _until(cli, ("get", "cm", "-o", "name"), lambda text: text == ROOT_CA)
+    cli.until(("get", "cm", "-o", "name"), lambda text: text == ROOT_CA)
     cli("delete", "cm", "c", code=3)
     cli("delete", "cm", "c", "--ignore-not-found")
 
@@ -301,7 +291,7 @@ def test_rollout_through_several_revisions(cli: Program) -> None:
     before = set(_names(cli, "pods"))
     cli("rollout", "restart", "deploy/web")
     cli("rollout", "status", "deploy/web")
-    _until(cli, ("get", "pods", "-o", "name"), lambda text: not before & set(text.split()))
+    cli.until(("get", "pods", "-o", "name"), lambda text: not before & set(text.split()))
     cli("rollout", "pause", "deploy/web")
     assert "is paused" in cli("rollout", "undo", "deploy/web", code=1).stderr
     cli("rollout", "resume", "deploy/web")
@@ -313,7 +303,7 @@ def test_rollout_through_several_revisions(cli: Program) -> None:
 
 def test_logs_follow_tail_and_previous(cli: Program, kubectl: Program) -> None:
     _runs(kubectl, pod("p", f"echo one; echo two; {WAIT}; echo three; exit 3"))
-    _until(cli, ("logs", "p"), "one\ntwo".__eq__)
+    cli.until(("logs", "p"), "one\ntwo".__eq__)
     assert cli.out("logs", "p", "--tail=1") == "two"
     assert cli.out("logs", "p", "--since=1h", "--limit-bytes=3") == "one"
     moment, word = cli.out("logs", "p", "--timestamps", "--tail=1").split()
@@ -324,7 +314,7 @@ def test_logs_follow_tail_and_previous(cli: Program, kubectl: Program) -> None:
         kubectl("exec", "p", "--", *LET_GO)
         assert follow.communicate(timeout=30)[0] == "three\n"
         assert follow.returncode == 0
-    _until(cli, ("get", "pod/p", "--no-headers"), lambda line: line.split()[3] == "1")
+    cli.until(("get", "pod/p", "--no-headers"), lambda line: line.split()[3] == "1")
     assert cli.out("logs", "-p", "p") == "one\ntwo\nthree"
     assert "other" in cli("logs", "p", "-c", "other", code=1).stderr
 
@@ -379,7 +369,7 @@ def test_why_shows_every_node_with_all_that_speaks_against_it(cli: Program, kube
     unschedulable = pod("p", nodeSelector={"disk": "ssd"})
     unschedulable["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "1000"}}
     _apply(cli, unschedulable)
-    output = _until(cli, ("why", "p"), lambda text: "0 of 2 nodes fit" in text)
+    output = cli.until(("why", "p"), lambda text: "0 of 2 nodes fit" in text)
     headline, columns, *nodes = output.splitlines()
     assert headline.startswith("Pending") and "cpu" in columns
     for node in ("w1", "w2"):
@@ -387,8 +377,8 @@ def test_why_shows_every_node_with_all_that_speaks_against_it(cli: Program, kube
         assert row.count("✗") == 2, row
     assert "Would fit if:" in output
     assert json.loads(cli.out("why", "pod/p", "-o", "json"))["explanation"]["state"] == "Pending"
-    _until(cli, ("get", "pod/p"), lambda text: "Pending" in text)
-    assert "0/2 nodes are available" in _until(kubectl, ("describe", "pod", "p"), lambda text: "FailedSch" in text)
+    cli.until(("get", "pod/p"), lambda text: "Pending" in text)
+    assert "0/2 nodes are available" in kubectl.until(("describe", "pod", "p"), lambda text: "FailedSch" in text)
 
 
 def test_why_says_where_a_pod_is(cli: Program, kubectl: Program) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,8 +24,6 @@ from tests.cluster.clients.objects import (
 )
 from tests.cluster.clients.programs import Program, kubeconfig_of
 
-_PATIENCE_SECONDS = 30
-
 
 def _apply(kubectl: Program, *objects: Object, words: tuple[str, ...] = ()) -> str:
     text = "\n---\n".join(json.dumps(obj) for obj in objects)
@@ -40,13 +36,7 @@ def _get(kubectl: Program, *words: str) -> Object:
 
 
 def _until(kubectl: Program, words: tuple[str, ...], expected: str) -> None:
-    _until_some(kubectl, words, expected.__eq__)
-
-
-def _until_some(kubectl: Program, words: tuple[str, ...], holds: Callable[[str], bool]) -> None:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
-    while not holds(observed := kubectl.out(*words)):
-        assert time.monotonic() < deadline, f"kubectl {' '.join(words)} still says {observed!r}"
+    kubectl.until(words, expected.__eq__)
 
 
 def _rolled_out(kubectl: Program, *objects: Object) -> None:
@@ -240,7 +230,7 @@ def test_a_rollout_that_cannot_succeed_leaves_the_old_pods_and_can_be_undone(kub
     result = kubectl("rollout", "status", "deployment/web", "--timeout=2s", code=1)
     assert "1 old replicas are pending termination" in result.stdout and "timed out" in result.stderr
     failing = ("get", "pods", "-l", "app=web", "--no-headers")
-    _until_some(kubectl, failing, lambda text: "ErrImagePull" in text or "ImagePullBackOff" in text)
+    kubectl.until(failing, lambda text: "ErrImagePull" in text or "ImagePullBackOff" in text)
     assert before in kubectl.out("get", "pods", "--field-selector=status.phase=Running", "-o", "name").splitlines()
     kubectl("rollout", "undo", "deployment/web")
     kubectl("rollout", "status", "deployment/web", "--timeout=30s")
@@ -519,9 +509,9 @@ def test_wait_for_a_condition_a_value_and_an_end(kubectl: Program) -> None:
 def test_events_tell_what_happened(kubectl: Program) -> None:
     _rolled_out(kubectl, deployment(replicas=1))
     # Events are written after what they tell of, many at once: the pod may be ready first.
-    _until_some(kubectl, ("events",), lambda output: "Scaled up replica set" in output)
+    kubectl.until(("events",), lambda output: "Scaled up replica set" in output)
     of_replica_sets = ("get", "events", "--field-selector", "involvedObject.kind=ReplicaSet")
-    _until_some(kubectl, of_replica_sets, lambda output: "SuccessfulCreate" in output)
+    kubectl.until(of_replica_sets, lambda output: "SuccessfulCreate" in output)
 
 
 # -- auth, discovery ----------------------------------------------------------------------------------------

@@ -128,7 +128,7 @@ class Host:
             stdin=subprocess.DEVNULL if input is None else None,
             capture_output=True,
             text=True,
-            env={**_BASE_ENVIRONMENT, **(env or {})},
+            env=_environment(env),
             timeout=timeout_seconds,
             check=False,
         )
@@ -144,7 +144,7 @@ class Host:
         options.setdefault("stdin", subprocess.DEVNULL)
         process = HostProcess(
             self.command(argv, cwd=cwd),
-            env={**_BASE_ENVIRONMENT, **(env or {})},
+            env=_environment(env),
             start_new_session=True,
             **options,
         )
@@ -286,6 +286,11 @@ def entering(name: str, init_pid: int, folders: Sequence[Path], argv: Sequence[s
     enter = f"nsenter --target {init_pid} --mount --uts --ipc --net --pid --cgroup"
     start = ("sh", "-c", f'{_join(folders)}exec {enter} -- "$@"', f"in-{name}")
     return [*start, "setpriv", "--pdeathsig", "KILL", *argv]
+
+
+def _environment(more: Mapping[str, str] | None) -> dict[str, str]:
+    """Return the environment of a command in a host. Tests raise GOGC, and benchmarks keep Go's default."""
+    return {**_BASE_ENVIRONMENT, "GOGC": os.environ.get("GOGC", "100"), **(more or {})}
 
 
 def _join(folders: Sequence[Path]) -> str:

@@ -18,6 +18,7 @@ import pytest
 from orchestr8.api import kinds, openapi
 from orchestr8.api.kind import Kind
 from orchestr8.api.shape import fields_of
+from tests.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 
@@ -217,7 +218,7 @@ def explained(server: str, home: Path, *words: str) -> str:
         [KUBECTL, "--server", server, "--cache-dir", home, "explain", *words],
         capture_output=True,
         check=False,
-        env={"HOME": str(home)},
+        env={"HOME": str(home), **QUICK_START},
         text=True,
         timeout=60,
     )

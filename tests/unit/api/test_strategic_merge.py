@@ -16,6 +16,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.patch import strategic_merge_patch
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import BadRequest
+from tests.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 
@@ -68,7 +69,7 @@ def kubectl_patch(target: dict[str, Any], patch: dict[str, Any], folder: Path) -
         [KUBECTL, "patch", "--local", "--type=strategic", "-o", "json", "-f", file, "-p", json.dumps(patch)],
         capture_output=True,
         check=False,
-        env={"HOME": str(folder)},
+        env={"HOME": str(folder), **QUICK_START},
         timeout=60,
     )
     assert done.returncode == 0, done.stderr.decode()

@@ -21,6 +21,7 @@ from orchestr8.api.fields import ApiStruct
 from orchestr8.api.kind import Kind
 from orchestr8.api.patch import strategic_merge_patch
 from orchestr8.api.shape import FieldInfo, Shape, fields_of
+from tests.go import QUICK_START
 
 KUBECTL = Path(sys.executable).with_name("kubectl")
 _OTHERS = (
@@ -144,7 +145,7 @@ def test_a_kind_is_patched_as_kubectl_does(kind: Kind, tmp_path: Path) -> None:
             [KUBECTL, "patch", "--local", "--type=strategic", "-o", "json", "-f", file, "-p", json.dumps(patch)],
             capture_output=True,
             check=False,
-            env={"HOME": str(tmp_path)},
+            env={"HOME": str(tmp_path), **QUICK_START},
             text=True,
             timeout=60,
         )

@@ -17,6 +17,7 @@ from orchestr8.master.apiserver.server import serve_api
 from orchestr8.pki import ca, certificates, kubeconfig, tls_contexts
 from orchestr8.pki.certificates import CertificateSubject
 from orchestr8.pki.files import TlsIdentity
+from tests.go import QUICK_START
 from tests.unit.master.apiserver.local_api import Api
 
 _HOST = "127.0.0.1"
@@ -40,6 +41,8 @@ class Kubectl:
         editor: str = "",
     ) -> subprocess.CompletedProcess[str]:
         """``code``: how it must end; None: any way. ``editor``: the command that ``edit`` opens a file with."""
+        home = str(self._folder)
+        environment = {"HOME": home, "TMPDIR": home, "PATH": os.defpath, "KUBE_EDITOR": editor}
         with trio.fail_after(_SECONDS):
             done = await trio.run_process(
                 self._command(who or certificates.admin(), words),
@@ -47,7 +50,7 @@ class Kubectl:
                 capture_stdout=True,
                 capture_stderr=True,
                 check=False,
-                env={"HOME": str(self._folder), "TMPDIR": str(self._folder), "PATH": os.defpath, "KUBE_EDITOR": editor},
+                env=environment | QUICK_START,
             )
         result = subprocess.CompletedProcess(words, done.returncode, done.stdout.decode(), done.stderr.decode())
         assert code is None or result.returncode == code, result
