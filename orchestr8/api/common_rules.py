@@ -29,8 +29,8 @@ def check_length(errors: FieldErrors, path: str, text: str | None, most_bytes: i
         errors.too_long(path, most_bytes)
 
 
-def check_amount(errors: FieldErrors, path: str, text: str | None) -> None:
-    if text is not None and (not quantity.is_valid(text) or quantity.parse(text) < 0):
+def check_amount(errors: FieldErrors, path: str, text: str | None, *, signed: bool = False) -> None:
+    if text is not None and (not quantity.is_valid(text) or (quantity.parse(text) < 0 and not signed)):
         errors.invalid(path, text, "must be a quantity of 0 or more, such as 64Mi")
 
 

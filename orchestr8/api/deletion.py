@@ -133,19 +133,13 @@ def _grace_seconds(obj: Object, options: DeleteOptions) -> int:
 
     Only a pod has a grace period; a pod that is on no node, or has ended, has nothing to stop.
     """
-    requested = options.grace_period_seconds
-    if requested is not None and not 0 <= requested <= SECONDS_MAX:
-        raise Invalid(f"gracePeriodSeconds: must be between 0 and {SECONDS_MAX}")
     if not isinstance(obj, Pod):
         return 0
     if not obj.spec.node_name or obj.has_finished:
         return 0
-    if requested is not None:
-        return requested
-    configured = obj.spec.termination_grace_period_seconds
-    if configured is None:
-        return DEFAULT_GRACE_SECONDS
-    return configured if configured >= 0 else 1
+    given = (options.grace_period_seconds, obj.spec.termination_grace_period_seconds)
+    seconds = next((each for each in given if each is not None), DEFAULT_GRACE_SECONDS)
+    return min(seconds, SECONDS_MAX) if seconds >= 0 else 1
 
 
 def _shortened(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:

@@ -11,7 +11,6 @@ from typing import Any
 import msgspec
 
 from orchestr8.errors import Cause
-from orchestr8.limits import SECONDS_MAX
 
 
 class FieldErrors:
@@ -64,12 +63,6 @@ class FieldErrors:
     def at_least(self, path: str, value: int | None, least: int) -> None:
         if value is not None and value < least:
             self.invalid(path, value, f"must be greater than or equal to {least}")
-
-    def seconds(self, path: str, value: int | None, least: int) -> None:
-        """Check a length of time: it has a minimum, and a date so far ahead must still exist."""
-        self.at_least(path, value, least)
-        if value is not None and value > SECONDS_MAX:
-            self.invalid(path, value, f"must be less than or equal to {SECONDS_MAX}")
 
     def _add(self, path: str, reason: str, message: str) -> None:
         self._causes.append(Cause(path, message, reason))

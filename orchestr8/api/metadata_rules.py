@@ -31,6 +31,16 @@ def check_metadata(
     _check_owners(errors, meta.owner_references, f"{path}.ownerReferences")
 
 
+def template_problem(meta: ObjectMeta) -> str:
+    """Return why no object can be made with this metadata of a template, or "".
+
+    As in Kubernetes, the API checks only the labels and annotations of a pod's template. Controllers check the rest.
+    """
+    errors = FieldErrors()
+    check_metadata(errors, meta, "metadata", namespaced=None, name_syntax=syntax.subdomain)
+    return ", ".join(f"{each.field}: {each.message}" for each in errors.causes)
+
+
 def check_metadata_update(errors: FieldErrors, old: Object, new: Object) -> None:
     """Check that what identifies an object does not change."""
     for field, before, after in (

@@ -21,6 +21,7 @@ from orchestr8.api.config import Namespace, ServiceAccount
 from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.metadata_rules import template_problem
 from orchestr8.api.pods import host_paths, pod_security
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
@@ -45,11 +46,12 @@ def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECON
 def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str:
     """Return why no pod of ``template`` may be created there, or "".
 
-    Checked are its account, its classes, the namespace's pod security and limits, and the host paths that it mounts.
+    Checked are its finalizers, account and classes, the namespace's pod security and limits, and its host paths.
     """
     spec = spec_with_annotated_profiles(template)
     return (
-        missing_account(spec, namespace, view)
+        template_problem(ObjectMeta(finalizers=template.metadata.finalizers))
+        or missing_account(spec, namespace, view)
         or class_problem(spec, view)
         or security_problem(spec, namespace, view, "enforce")
         or _out_of_bounds(spec, namespace, view)
@@ -59,9 +61,13 @@ def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str
 def refuses_unsupported(view: View) -> bool:
     """Return whether what no node carries out is refused at once: in a hardened cluster, and beside the version before
     this one, which relies on that."""
+    return settings.cluster_settings(view).spec.security.defaults == HARDENED or has_previous_version(view)
+
+
+def has_previous_version(view: View) -> bool:
+    """Return whether a master of the version before this one may take part, or a worker of it does."""
     versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
-    is_hardened = settings.cluster_settings(view).spec.security.defaults == HARDENED
-    return is_hardened or view.level < kinds.LEVEL or _TRUSTING_VERSION in versions
+    return view.level < kinds.LEVEL or _TRUSTING_VERSION in versions
 
 
 def missing_account(spec: PodSpec, namespace: str, view: View) -> str:

@@ -8,21 +8,10 @@ from __future__ import annotations
 import re
 
 KNOWN = {
-    # -- refused here ----------------------------------------------------------------------------------------------
-    "an address with leading zeros is octal to some programs": r"\b010\.1\.2\.3",
-    "a date so far ahead does not exist": r"refused: .*Seconds: .* must be less than or equal to 2147483647",
-    "it could never work": (
-        r"^(LimitRange: refused: .* greater than or equal to 0"
-        r"|EndpointSlice: refused: ports\[0\].port"
-        r"|PersistentVolume: refused: spec.local.path: .* absolute"
-        r"|StatefulSet: refused: .*metadata.name: Duplicate"
-        r"|Pod: refused: .*localhostProfile: Required"
-        r"|Node: .*10\.1\.2\.3/8"
-        r"|Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always')"
-    ),
     # -- warned of here --------------------------------------------------------------------------------------------
     "what is not carried out is named": r"only we warn: .*(not supported by|has no effect on) orchestr8",
     # -- stored otherwise ------------------------------------------------------------------------------------------
+    "no image has such a name": r"^Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always'",
     "the cluster's own eviction seconds": r"tolerationSeconds is 300 in Kubernetes, 3 here",
     "Kubernetes' 7 s more are a sign to itself": r"expirationSeconds is 3607 in Kubernetes, 3600 here",
     "a controller or the node writes it a moment later": (
@@ -37,16 +26,13 @@ KNOWN = {
     "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
     "empty counts as absent": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
     "an owner that is named twice stays so": r"^ConfigMap: .*metadata.ownerReferences",
-    "only what a pod limits as a whole gets a request as a whole": (
-        r"^Pod: (spec.resources.requests.\w+ is .* None here|status.qosClass is 'BestEffort')"
-    ),
+    "a pod that asks for nothing as a whole has its containers' class": r"^Pod: status.qosClass is 'BestEffort'",
     "we warn when an object is made or its spec changes, not at every request": (
         r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata)"
     ),
     "the count of a series is always sent, as the newer group does": r"^Event: series.count is None in Kubernetes, 0",
     "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
     "a certificate has no credential-id here": r"^CertificateSigningRequest: spec.extra",
-    "a missing mode means VIP": r"ipMode is 'VIP' in Kubernetes, None here",
 }
 _ANY = re.compile("|".join(f"(?:{pattern})" for pattern in KNOWN.values()))
 

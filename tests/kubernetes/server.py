@@ -90,6 +90,7 @@ class Server:
             f"--service-cluster-ip-range={_SERVICES}",
             "--authorization-mode=Node,RBAC",
             "--allow-privileged",
+            "--feature-gates=StrictIPCIDRValidation=true",  # the default from 1.36 on, and we announce a later version
             *(f"--tls-cert-file={self._folder}/tls.crt", f"--tls-private-key-file={self._folder}/tls.key"),
             *(f"--client-ca-file={self._folder}/ca.crt", f"--token-auth-file={self._folder}/tokens.csv"),
             f"--service-account-issuer={self.url}",

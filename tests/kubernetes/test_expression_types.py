@@ -37,12 +37,14 @@ RULES_THAT_FIT = (
     *("self.?text.orValue('') == ''", "self.ports[?0].name.hasValue()", "self == oldSelf", "'a' in self.byName"),
     *("(self.on ? self.count : 0) % 2 == 0", "string(self.count) != self.text", "dyn(self.count) == 1.0"),
     *("self.ports.map(p, p.number).sum() > 0", "type(self.either) == string", "double(self.count) == self.share"),
+    *("self.at < null", "null.orValue(1) == 1", "null[0].hasValue()", "quantity('1').isLessThan(null)"),
 )
 RULES_THAT_DO_NOT = (
     *("self.count", "self.absent == 1", "has(self.absent)", "self.?absent.hasValue()", "oldSelf.absent == 1"),
     *("self.text > 1", "self.share == 1", "self.count.size() > 0", "self.at == '2020'", "self.text && self.on"),
     *("self.ports.all(p, p.absent)", "self.ports[0].name == 1", "self.byName.a.absent", "self.ports.name == ''"),
     *("self.byName.all(k, p, p.number)", "self.open.any == 1", "self.inner.metadata.labels.a == ''"),
+    *("self.count < null", "self.text.matches(null)", "null && self.on"),
 )
 CHECKS_THAT_FIT = ("variables.first == 1", "request.namespace != '' && !request.dryRun", "object.absent == 1")
 CHECKS_THAT_DO_NOT = ("variables.absent == 1", "request.user == ''", "request.name", "params.a == 1")

@@ -177,7 +177,7 @@ class _Compiler:
         if (name, is_method) not in library.OVERLOADS:
             raise _undeclared(node, name)
         types = tuple(code.type for code in codes)
-        results = {each.result for each in library.fitting(name, is_method, types)}
+        results = {each.result for each in library.declared(name, is_method, types)}
         if not results or (name in ("_==_", "_!=_") and len(set(types) - {DYN, "null_type"}) > 1):
             raise _no_overload(node, name, types)
         run = _caller(name, is_method, [code.run for code in codes])
@@ -269,7 +269,7 @@ def _code(run: Run, declared: Declared) -> Code:
 
 
 def _expected(code: Code, node: SyntaxNode, *types: str) -> Code:
-    if code.type not in (DYN, *types):
+    if code.type not in (DYN, *types) and not (code.type == "null_type" and any(map(library.is_nullable, types))):
         raise CompilationFailed(f"expected type '{' or '.join(types)}' but found '{code.type}'", node.position)
     return code
 

@@ -77,7 +77,7 @@ def _check_item(errors: FieldErrors, item: LimitRangeItem, path: str) -> None:
     in_order = {"min": item.min, "defaultRequest": item.default_request, "default": item.default, "max": item.max}
     before = len(errors.causes)
     for field, amounts in (*in_order.items(), ("maxLimitRequestRatio", item.max_limit_request_ratio)):
-        check_quantities(errors, amounts, f"{path}.{field}")
+        check_quantities(errors, amounts, f"{path}.{field}", signed=True)  # a pod that gets one is refused
     if item.type == POD:
         for field in ("default", "defaultRequest"):
             if in_order[field]:

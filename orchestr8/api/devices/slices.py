@@ -45,7 +45,7 @@ class DeviceCapacity(ApiStruct, frozen=True, kw_only=True):
     """A DeviceCapacity is an amount that a device has, such as its memory."""
 
     request_policy: Annotated[CapacityRequestPolicy | None, about("In which amounts it is shared.")] = None
-    value: Annotated[Quantity, about("The amount.")] = always("")
+    value: Annotated[Quantity, about("The amount.")] = always("0")
 
 
 class Counter(ApiStruct, frozen=True, kw_only=True):

@@ -72,8 +72,6 @@ def check_endpoint_slice(errors: FieldErrors, endpoint_slice: EndpointSlice) -> 
         if port.name in names:
             errors.duplicate(f"ports[{index}].name", port.name)
         names.add(port.name or "")
-        if port.port is not None and (problem := syntax.port(port.port)):
-            errors.invalid(f"ports[{index}].port", port.port, problem)
         errors.one_of(f"ports[{index}].protocol", port.protocol, PROTOCOLS)
 
 

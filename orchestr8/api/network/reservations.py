@@ -85,7 +85,7 @@ def host_reservations(
     is_hardened = settings.spec.security.defaults == HARDENED
     wireguard = network.wireguard_port or DEFAULT_WIREGUARD_PORT
     overlay = {("UDP", port) for port in (network.vxlan_port or DEFAULT_VXLAN_PORT, wireguard, wireguard + 1)}
-    served = {port.port for port in (api.ports if api is not None else ()) if port.port}
+    served = {port.number for port in (api.ports if api is not None else ()) if port.number}
     endpoints = api.endpoints if api is not None else ()
     hosts = {_canonical(host) for host in (*masters, *(ip for each in endpoints for ip in each.addresses))}
     own = frozenset(_canonical(address) for node in nodes for address in node.internal_addresses)

@@ -239,6 +239,11 @@ class SliceEndpointPort(ApiStruct, frozen=True, kw_only=True):
     port: Annotated[Int32 | None, about("Port number.", zero_matters=True)] = None
     protocol: Annotated[str | None, about("TCP, UDP or SCTP.", zero_matters=True)] = None
 
+    @property
+    def number(self) -> int:
+        """Return the port that traffic goes to, or 0 if there is none: the API takes any number."""
+        return self.port if self.port is not None and 0 < self.port <= 65_535 else 0
+
 
 class EndpointSlice(Object, frozen=True, kw_only=True):
     """An EndpointSlice lists some of the endpoints of a Service."""

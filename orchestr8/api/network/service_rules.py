@@ -40,6 +40,13 @@ def default_service(service: Service) -> Service:
     return change(service, spec=spec)
 
 
+def default_service_status(service: Service) -> Service:
+    """Return the Service with the mode VIP for each address of its load balancer that has none."""
+    balancer = service.status.load_balancer
+    ingress = tuple(fill(each, ip_mode="VIP") if each.ip else each for each in balancer.ingress)
+    return change(service, status=change(service.status, load_balancer=change(balancer, ingress=ingress)))
+
+
 def _default_internal(spec: ServiceSpec) -> ServiceSpec:
     spec = fill(spec, internal_traffic_policy="Cluster", ip_family_policy="SingleStack")
     addresses = spec.cluster_ips or ((spec.cluster_ip,) if spec.cluster_ip else ())

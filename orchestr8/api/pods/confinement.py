@@ -75,7 +75,8 @@ def _check_profiles(
             continue
         field_path = f"{path}.{name}"
         errors.one_of(f"{field_path}.type", profile.type, PROFILES, optional=False)
-        if profile.type == "Localhost" and not profile.localhost_profile:
+        is_left_to_node = profile is seccomp and profile.localhost_profile == ""
+        if profile.type == "Localhost" and not profile.localhost_profile and not is_left_to_node:
             errors.required(f"{field_path}.localhostProfile", "must be set when the type is Localhost")
         if profile.type != "Localhost" and profile.localhost_profile:
             errors.invalid(

@@ -241,7 +241,7 @@ class SeccompProfile(ApiStruct, frozen=True, kw_only=True):
     """SeccompProfile names the profile that limits which system calls a container may make."""
 
     type: Annotated[str, about("RuntimeDefault, Unconfined or Localhost.")] = always("")
-    localhost_profile: Annotated[str | None, about("Profile on the node, for type Localhost.")] = None
+    localhost_profile: Annotated[str | None, about("File on the node, for type Localhost.", zero_matters=True)] = None
 
 
 class AppArmorProfile(ApiStruct, frozen=True, kw_only=True):

@@ -186,7 +186,7 @@ def _check_whole(errors: FieldErrors, amounts: Mapping[str, str], path: str) -> 
             errors.invalid(f"{path}[{name}]", text, "must be an integer")
 
 
-def check_quantities(errors: FieldErrors, amounts: Mapping[str, str], path: str) -> None:
+def check_quantities(errors: FieldErrors, amounts: Mapping[str, str], path: str, *, signed: bool = False) -> None:
     for name, text in amounts.items():
         if problem := syntax.qualified_name(name):
             errors.invalid(f"{path}[{name}]", name, problem)
@@ -195,7 +195,7 @@ def check_quantities(errors: FieldErrors, amounts: Mapping[str, str], path: str)
         except ValueError as error:
             errors.invalid(f"{path}[{name}]", text, str(error))
             continue
-        if value < 0:
+        if value < 0 and not signed:
             errors.invalid(f"{path}[{name}]", text, "must be greater than or equal to 0")
 
 
@@ -215,7 +215,7 @@ def _check_probe(errors: FieldErrors, probe: Probe, path: str) -> None:
     if grace is not None:
         if path.endswith(".readinessProbe"):
             errors.invalid(f"{path}.terminationGracePeriodSeconds", grace, "must not be set for readiness probes")
-        errors.seconds(f"{path}.terminationGracePeriodSeconds", grace, 1)
+        errors.at_least(f"{path}.terminationGracePeriodSeconds", grace, 1)
 
 
 def _check_handler(errors: FieldErrors, handler: LifecycleHandler, path: str) -> None:

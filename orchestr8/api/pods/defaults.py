@@ -25,7 +25,7 @@ from orchestr8.api.pods.pod import (
     Volume,
     VolumeProjection,
 )
-from orchestr8.api.pods.resources import qos_class
+from orchestr8.api.pods.resources import in_nanos, peak_amounts, qos_class
 from orchestr8.api.pods.token_volume import TOKEN_SECONDS, VOLUME_FILE_MODE, has_token_volume, with_token_volume
 from orchestr8.api.storage.volume_rules import default_claim_spec
 from orchestr8.api.well_known import MEMORY_PRESSURE_TAINT, NOT_READY_TAINT, UNREACHABLE_TAINT
@@ -210,28 +210,19 @@ def _request_what_is_limited(container: Container) -> Container:
 
 
 def _whole(spec: PodSpec) -> ResourceRequirements | None:
-    """Complete a pod's own requests: what its containers request, or else the pod's limit."""
+    """Complete the requests of a pod that has limits of its own: what its containers request, or else its limit."""
     whole = spec.resources
-    if whole is None:
-        return None
-    requests = dict(whole.requests)
-    for name in whole.limits.keys() - requests.keys():
-        container_requests = [
-            each.resources.requests[name]
-            for each in spec.containers
-            if each.resources and name in each.resources.requests
-        ]
-        requests[name] = _sum(name, container_requests) if container_requests else whole.limits[name]
-    return change(whole, requests=requests)
+    if whole is None or not whole.limits:
+        return whole
+    together = peak_amounts(spec, _shared_requests)
+    requests = {name: quantity.format_nanos(name, amount) for name, amount in together.items()}
+    return change(whole, requests=whole.limits | requests | whole.requests)
 
 
-def _sum(name: str, amounts: list[str]) -> str:
-    """Add up amounts of a resource. Text that is no quantity is left to validation."""
-    if not all(map(quantity.is_valid, amounts)):
-        return amounts[0]
-    if name == "cpu":
-        return quantity.format_cpu(sum(map(quantity.cpu_millis, amounts)))
-    return quantity.format_bytes(sum(map(quantity.memory_bytes, amounts)))
+def _shared_requests(container: Container) -> dict[str, int]:
+    """Return the container's requests of CPU and memory. Text that is no quantity is left to validation."""
+    requests = container.resources.requests if container.resources is not None else {}
+    return in_nanos({name: requests[name] for name in ("cpu", "memory") if quantity.is_valid(requests.get(name, ""))})
 
 
 def _projection(source: VolumeProjection) -> VolumeProjection:

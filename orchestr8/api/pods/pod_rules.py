@@ -12,7 +12,7 @@ from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.devices.pod_claim_rules import check_resource_claims
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.kind import STATUS, Kind, Subresource, proxy
-from orchestr8.api.metadata_rules import check_metadata
+from orchestr8.api.metadata_rules import check_annotations, check_labels
 from orchestr8.api.pods.confinement import check_confinement
 from orchestr8.api.pods.container_rules import check_container, check_ids
 from orchestr8.api.pods.defaults import carry_over_pod, default_pod
@@ -24,6 +24,7 @@ from orchestr8.api.pods.summary import pod_restarts, pod_summary
 from orchestr8.api.pods.volume_rules import check_volumes
 from orchestr8.api.storage.volume_rules import check_claim_spec
 from orchestr8.errors import Cause
+from orchestr8.limits import SECONDS_MAX
 
 _MUTABLE = (
     "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,"
@@ -42,7 +43,8 @@ def check_new_pod(errors: FieldErrors, pod: Pod) -> None:
 
 
 def check_template(errors: FieldErrors, template: PodTemplateSpec, path: str) -> None:
-    check_metadata(errors, template.metadata, f"{path}.metadata", namespaced=None, name_syntax=syntax.subdomain)
+    check_labels(errors, template.metadata.labels, f"{path}.metadata.labels")
+    check_annotations(errors, template.metadata.annotations, f"{path}.metadata.annotations")
     check_pod_spec(errors, template.spec, f"{path}.spec")
     if template.spec.ephemeral_containers:
         errors.forbidden(f"{path}.spec.ephemeralContainers", "ephemeral containers not allowed in pod template")
@@ -70,9 +72,8 @@ def _check_spec(errors: FieldErrors, spec: PodSpec, path: str) -> None:
             check_claim_spec(errors, template.spec, f"{path}.volumes[{index}].ephemeral.volumeClaimTemplate.spec")
     _check_containers(errors, spec, path)
     errors.one_of(f"{path}.restartPolicy", spec.restart_policy, ("Always", "OnFailure", "Never"), optional=False)
-    # A template may have a negative one, which is 1 in its pods.
-    errors.seconds(f"{path}.terminationGracePeriodSeconds", max(0, spec.termination_grace_period_seconds or 0), 0)
-    errors.seconds(f"{path}.activeDeadlineSeconds", spec.active_deadline_seconds, 1)
+    if (deadline := spec.active_deadline_seconds) is not None and not 1 <= deadline <= SECONDS_MAX:
+        errors.invalid(f"{path}.activeDeadlineSeconds", deadline, f"must be between 1 and {SECONDS_MAX}, inclusive")
     _check_names(errors, spec, path)
     _check_dns(errors, spec, path)
     check_placement(errors, spec, path)

@@ -219,7 +219,7 @@ def check_node_update(errors: FieldErrors, old: CSINode, new: CSINode) -> None:
 def check_capacity(errors: FieldErrors, capacity: CSIStorageCapacity) -> None:
     check_text(errors, "storageClassName", capacity.storage_class_name, syntax.subdomain)
     check_amount(errors, "capacity", capacity.capacity)
-    check_amount(errors, "maximumVolumeSize", capacity.maximum_volume_size)
+    check_amount(errors, "maximumVolumeSize", capacity.maximum_volume_size, signed=True)
     if capacity.node_topology is not None:
         check_selector(errors, capacity.node_topology, "nodeTopology")
 

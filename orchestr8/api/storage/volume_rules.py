@@ -151,8 +151,8 @@ def check_volume(errors: FieldErrors, volume: PersistentVolume) -> None:
     if spec.nfs is not None:
         check_nfs(errors, spec.nfs, "spec.nfs")
     if spec.local is not None:
-        if not spec.local.path.startswith("/"):
-            errors.invalid("spec.local.path", spec.local.path, "must be an absolute path")
+        if not spec.local.path:
+            errors.required("spec.local.path")
         elif ".." in spec.local.path.split("/"):
             errors.invalid("spec.local.path", spec.local.path, "must not contain '..'")
         if spec.node_affinity is None or spec.node_affinity.required is None:

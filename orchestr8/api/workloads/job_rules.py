@@ -9,7 +9,7 @@ import msgspec
 from orchestr8.api import syntax
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import json_name
-from orchestr8.api.metadata_rules import check_metadata, check_selector
+from orchestr8.api.metadata_rules import check_selector
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.pods.pod_rules import check_template
 from orchestr8.api.selectors import from_object
@@ -89,12 +89,11 @@ def check_cron_job(errors: FieldErrors, cron_job: CronJob) -> None:
         _check_parsed(errors, "spec.schedule", spec.schedule, schedule.parse)
     if spec.time_zone is not None:
         _check_parsed(errors, "spec.timeZone", spec.time_zone, schedule.zone)
-    errors.seconds("spec.startingDeadlineSeconds", spec.starting_deadline_seconds, 0)
+    errors.at_least("spec.startingDeadlineSeconds", spec.starting_deadline_seconds, 0)
     errors.at_least("spec.successfulJobsHistoryLimit", spec.successful_jobs_history_limit, 0)
     errors.at_least("spec.failedJobsHistoryLimit", spec.failed_jobs_history_limit, 0)
     errors.one_of("spec.concurrencyPolicy", spec.concurrency_policy, ("Allow", "Forbid", "Replace"))
     path, template = "spec.jobTemplate", spec.job_template
-    check_metadata(errors, template.metadata, f"{path}.metadata", namespaced=None, name_syntax=syntax.subdomain)
     check_job_spec(errors, template.spec, f"{path}.spec")
     if template.spec.selector is not None:
         errors.invalid(f"{path}.spec.selector", template.spec.selector, "each Job gets a selector of its own")
@@ -113,7 +112,7 @@ def check_job_spec(errors: FieldErrors, spec: JobSpec, path: str) -> None:
         ("ttlSecondsAfterFinished", spec.ttl_seconds_after_finished),
     ):
         errors.at_least(f"{path}.{name}", value, 0)
-    errors.seconds(f"{path}.activeDeadlineSeconds", spec.active_deadline_seconds, 0)
+    errors.at_least(f"{path}.activeDeadlineSeconds", spec.active_deadline_seconds, 0)
     errors.one_of(f"{path}.completionMode", spec.completion_mode, ("Indexed", "NonIndexed"))
     if spec.managed_by is not None and (
         "/" not in spec.managed_by or len(spec.managed_by) > _MANAGER_CHARS or syntax.qualified_name(spec.managed_by)

@@ -203,8 +203,6 @@ def check_stateful_set(errors: FieldErrors, stateful_set: StatefulSet) -> None:
             errors.required(f"{path}.metadata.name", "the volume that the claim is for")
         elif problem := syntax.label(claim.metadata.name):
             errors.invalid(f"{path}.metadata.name", claim.metadata.name, problem)
-        elif claim.metadata.name in names:
-            errors.duplicate(f"{path}.metadata.name", claim.metadata.name)
         names.add(claim.metadata.name)
         check_claim_spec(errors, claim.spec, f"{path}.spec")
     check_selected_template(errors, spec.selector, spec.template, claimed=names)

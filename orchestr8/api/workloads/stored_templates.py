@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.fields import change
-from orchestr8.api.pods.defaults import default_template, with_pod_only_defaults
-from orchestr8.api.pods.pod import PodTemplateSpec
+from orchestr8.api.pods.defaults import default_pod, default_template, with_pod_only_defaults
+from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.workloads.jobs import CronJob
 from orchestr8.api.workloads.replication_controller import PodTemplate
 from orchestr8.api.workloads.stateful import StatefulSet, default_claim_templates
@@ -18,6 +18,9 @@ from orchestr8.api.workloads.stateful import StatefulSet, default_claim_template
 
 def keep_stored_templates(old: Any, new: Any) -> Any:
     """Return ``new``, which has its defaults, with those templates of ``old`` that say the same."""
+    if isinstance(new, Pod):  # its own requests cannot change, and an earlier version filled in fewer
+        is_same = new.spec.resources is not None and new.spec.resources == default_pod(old).spec.resources
+        return change(new, spec=change(new.spec, resources=old.spec.resources)) if is_same else new
     if isinstance(new, PodTemplate):
         return _keep_template(old, new)
     if isinstance(new, CronJob):

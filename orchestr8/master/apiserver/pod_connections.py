@@ -28,7 +28,7 @@ def ready_endpoints(view: View, service: Service, port_names: Collection[str]) -
     for each in view.list(EndpointSlice, service.metadata.namespace):
         if each.metadata.labels.get(SERVICE_NAME) != service.metadata.name:
             continue
-        ports = [port.port for port in each.ports if (port.name or "") in port_names and port.port]
+        ports = [port.number for port in each.ports if (port.name or "") in port_names and port.number]
         for endpoint in each.endpoints:
             if endpoint.is_ready and endpoint.addresses and ports:
                 yield endpoint, ports[0]

@@ -14,9 +14,11 @@ from itertools import islice
 import msgspec
 
 from orchestr8.api.meta import ObjectMeta, object_reference, owner_reference
+from orchestr8.api.metadata_rules import template_problem
 from orchestr8.api.status import has_condition
 from orchestr8.api.workloads import schedule
 from orchestr8.api.workloads.jobs import CronJob, CronJobStatus, Job
+from orchestr8.limits import SECONDS_MAX
 from orchestr8.master.controllers import Moment, job_status, workload_pods
 from orchestr8.master.controllers.object_state import is_controlled_by
 from orchestr8.master.namespace_limits.quota_enforcement import limit_violation
@@ -108,7 +110,7 @@ class _Step:
             return None
         since = self._last_run or self._cron_job.metadata.creation_timestamp or self._now
         if spec.starting_deadline_seconds is not None:
-            since = max(since, self._now - timedelta(seconds=spec.starting_deadline_seconds))
+            since = max(since, self._now - timedelta(seconds=min(spec.starting_deadline_seconds, SECONDS_MAX)))
         due = times.latest(since, self._now, zone)
         if due is not None and self._may_run():
             if len(list(islice(times.runs(since, self._now, zone), _MANY_MISSED + 1))) > _MANY_MISSED:
@@ -146,7 +148,7 @@ class _Step:
             owner_references=(owner_reference(self._cron_job),),
         )
         job = Job(metadata=metadata, spec=template.spec)
-        if refused := limit_violation(self._view, job):
+        if refused := template_problem(metadata) or limit_violation(self._view, job):
             self._warn("FailedCreate", f"Error creating job: {refused}")
             return False
         self._last_run = due

@@ -82,7 +82,7 @@ def reason_to_end(job: Job, active: list[Pod], now: datetime) -> EndReason | Non
 def deadline(job: Job) -> datetime | None:
     if job.spec.active_deadline_seconds is None or job.status.start_time is None:
         return None
-    return job.status.start_time + timedelta(seconds=job.spec.active_deadline_seconds)
+    return job.status.start_time + timedelta(seconds=min(job.spec.active_deadline_seconds, limits.SECONDS_MAX))
 
 
 def with_reason(status: JobStatus, reason: EndReason, now: datetime) -> JobStatus:

@@ -14,7 +14,7 @@ Source: Kubernetes, "StatefulSets" (pod identity, PersistentVolumeClaim retentio
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -68,7 +68,7 @@ def claims_for_pod(view: View, stateful_set: StatefulSet, number: int, pod: Pod)
     """Return the claims to create before the pod, and the pod with its volumes."""
     writes: list[Write] = []
     volumes = {volume.name: volume for volume in pod.spec.volumes}
-    for template in stateful_set.spec.volume_claim_templates:
+    for template in _templates(stateful_set):
         name = _name(template, stateful_set, number)
         source = PersistentVolumeClaimVolumeSource(claim_name=name)
         volumes[template.metadata.name] = Volume(name=template.metadata.name, persistent_volume_claim=source)
@@ -93,7 +93,7 @@ def retention_writes(view: View, stateful_set: StatefulSet, pods: list[Pod]) -> 
             owners = [pod]
         elif when_deleted == "Delete":
             owners = [stateful_set]
-        for template in stateful_set.spec.volume_claim_templates:
+        for template in _templates(stateful_set):
             name = _name(template, stateful_set, number)
             claim = view.get(PersistentVolumeClaim, stateful_set.metadata.namespace, name)
             if claim is None or claim.metadata.deletion_timestamp is not None:
@@ -102,6 +102,11 @@ def retention_writes(view: View, stateful_set: StatefulSet, pods: list[Pod]) -> 
             references = (*others, *map(_reference, owners))
             if references != claim.metadata.owner_references:
                 yield Update(with_metadata(claim, owner_references=references))
+
+
+def _templates(stateful_set: StatefulSet) -> Iterable[PersistentVolumeClaim]:
+    """Return the templates of claims. Of two with one name, the last counts."""
+    return {each.metadata.name: each for each in stateful_set.spec.volume_claim_templates}.values()
 
 
 def _name(template: PersistentVolumeClaim, stateful_set: StatefulSet, number: int) -> str:

@@ -144,11 +144,11 @@ class Zone:
             targets = {(port, _fqdn(service)) for port in ports}
         else:
             targets = {
-                (port.port, f"{_hostname(each)}.{_fqdn(service)}")
+                (port.number, f"{_hostname(each)}.{_fqdn(service)}")
                 for each, part in endpoints
                 for port in part.ports
                 if (port.name or "").lower() == port_name and (port.protocol or "TCP").lower() == protocol
-                if port.port is not None
+                if port.number
             }
         weight = max(1, 100 // len(targets)) if targets else 0
         return {"SRV": tuple(SrvTarget(weight, *target) for target in sorted(targets))} if targets else None

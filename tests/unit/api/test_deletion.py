@@ -110,8 +110,6 @@ def test_the_older_option_says_the_same() -> None:
     [
         DeleteOptions(propagation_policy="Sideways"),
         DeleteOptions(propagation_policy="Orphan", orphan_dependents=True),
-        DeleteOptions(grace_period_seconds=-1),
-        DeleteOptions(grace_period_seconds=10**12),
     ],
 )
 def test_options_that_make_no_sense_are_invalid(options: DeleteOptions) -> None:
@@ -128,3 +126,9 @@ def test_a_precondition_that_does_not_hold_is_a_conflict(wanted: Preconditions) 
 def test_a_precondition_that_holds_lets_the_delete_through() -> None:
     wanted = Preconditions(uid="u1", resource_version="7")
     assert delete(CONFIG, DeleteOptions(preconditions=wanted), NOW) == RemoveNow()
+
+
+@pytest.mark.parametrize(("given", "seconds"), [(-1, 1), (2**62, 2**31 - 1)])
+def test_any_grace_period_ends_at_a_date_that_exists(given: int, seconds: int) -> None:
+    for held in (marked(pod(grace=given)), marked(pod(), DeleteOptions(grace_period_seconds=given))):
+        assert held.metadata.deletion_timestamp == NOW.replace(microsecond=0) + dt.timedelta(seconds=seconds)

@@ -376,6 +376,10 @@ SPREAD = TERM | {"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
 
 
 def changed(kind: str, path: str, value: Any) -> Any:
+    return apply_defaults(codec.from_builtins(kind, changed_json(kind, path, value)))
+
+
+def changed_json(kind: str, path: str, value: Any) -> Any:
     """The good object of a kind with the value at a path (``a.b[0].c``) replaced, or removed for NONE."""
     whole = copy.deepcopy(GOOD[kind])
     place: Any = whole
@@ -386,7 +390,7 @@ def changed(kind: str, path: str, value: Any) -> Any:
         del place[steps[-1]]
     else:
         place[steps[-1]] = value
-    return apply_defaults(codec.from_builtins(kind, whole))
+    return whole
 
 
 def good(kind: str) -> Any:

@@ -67,6 +67,24 @@ def _overloads() -> dict[tuple[str, bool], list[Overload]]:
 OVERLOADS = _overloads()  # by name, and whether it is a method
 
 
+def is_nullable(type_name: str) -> bool:
+    """Tell whether null may be written for a value of this type: one that is not built into the language."""
+    return "." in type_name or type_name == Optional.TYPE
+
+
+def declared(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
+    """Return the overloads that a call may be written for. With a null for an object, it fails when it is evaluated."""
+    others = tuple(DYN if each == "null_type" else each for each in types)
+    return tuple(
+        overload
+        for overload in fitting(name, is_method, others)
+        if all(
+            one != "null_type" or taken & {one, DYN} or any(map(is_nullable, taken))
+            for one, taken in zip(types, overload.parameters, strict=True)
+        )
+    )
+
+
 @lru_cache(4_096)
 def fitting(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
     """Return the overloads that arguments of these types may mean."""

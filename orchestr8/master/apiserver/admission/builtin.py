@@ -26,6 +26,7 @@ from orchestr8.api.defaults import apply_defaults, carry_over
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.network.ingress import DEFAULT_CLASS, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.api.network.service_rules import default_service_status
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized
@@ -129,6 +130,8 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
         old = with_metadata_of_status_update(old, new)
         if isinstance(old, CertificateSigningRequest):
             new = _with_stored_decision(old, new)
+        elif isinstance(new, Service):
+            new = default_service_status(new)
         return with_status(old, new.status)
     if target.subresource == "finalize":
         return msgspec.structs.replace(old, spec=msgspec.structs.replace(old.spec, finalizers=new.spec.finalizers))

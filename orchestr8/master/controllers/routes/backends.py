@@ -108,11 +108,11 @@ def _port(service: Service, wanted: int | str) -> ServicePort | None:
 
 def _ready_endpoints(view: View, service: Service, port: ServicePort) -> tuple[tuple[str, int], ...]:
     found = {
-        (address, target.port)
+        (address, target.number)
         for part in view.list(EndpointSlice, service.metadata.namespace)
         if part.metadata.labels.get(SERVICE_NAME) == service.metadata.name and part.address_type != "FQDN"
         for target in part.ports
-        if target.port and (target.name or "") == (port.name or "")
+        if target.number and (target.name or "") == (port.name or "")
         for endpoint in part.endpoints
         if endpoint.conditions is None or endpoint.conditions.ready is not False
         for address in endpoint.addresses

@@ -230,7 +230,7 @@ def _of_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
         made = storage.MADE in volume.metadata.annotations
         name, uid = volume.metadata.name, volume.metadata.uid
         return ProvisionedFolder(name=use.volume, volume=name, uid=uid, made=made, read_only=use.read_only)
-    return LocalFolder(name=use.volume, path=spec.local.path, read_only=use.read_only)
+    return LocalFolder(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)
 
 
 def _other_user(pod: Pod, claim: str, assignments: VolumeLookup, prepared: Collection[str]) -> str:

@@ -12,6 +12,7 @@ from orchestr8.api.meta import ObjectMeta, controller_of, owner_reference
 from orchestr8.api.validation import validate_create
 from orchestr8.api.workloads.jobs import CronJob, Job, JobCondition
 from orchestr8.master.controllers.cronjob import decide
+from orchestr8.master.controllers.job_status import deadline
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from tests.unit.master.controllers.cluster import EPOCH, World
@@ -193,3 +194,17 @@ def test_a_time_zone_that_this_master_lacks_is_told() -> None:
     clockwork.change(clockwork.cron_job, spec={"time_zone": "Mars/Olympus"})
     assert clockwork.at(20).wake_at is None
     assert clockwork.told == ["InvalidSchedule"] and clockwork.jobs() == []
+
+
+def test_deadlines_beyond_the_calendar_never_pass() -> None:
+    job = {"spec": {"template": TEMPLATE, "activeDeadlineSeconds": 2**62}}
+    clockwork = Clockwork(startingDeadlineSeconds=2**62, jobTemplate=job)
+    clockwork.at(20)
+    clockwork.finish(20)
+    assert deadline(clockwork.list(Job)[0]) > EPOCH + timedelta(days=60 * 365)
+
+
+def test_no_job_is_made_with_a_label_that_is_not_valid() -> None:
+    clockwork = Clockwork(jobTemplate={"metadata": {"labels": {"chart": "a-1+2"}}, "spec": {"template": TEMPLATE}})
+    (event,) = clockwork.at(20).events
+    assert not clockwork.jobs() and event.reason == "FailedCreate" and '"a-1+2"' in event.message

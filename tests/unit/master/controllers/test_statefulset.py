@@ -312,3 +312,20 @@ def test_a_template_cut_out_of_an_object_with_its_managers_is_no_trouble() -> No
     cluster.put(stateful_set(template=copied))
     cluster.look()
     assert cluster.names_now() == ["db-0"]
+
+
+def test_of_two_claim_templates_with_one_name_the_last_counts() -> None:
+    twice = tuple(PersistentVolumeClaim(metadata=ObjectMeta(name="data", labels={"is": each})) for each in "ab")
+    cluster = Cluster()
+    cluster.put(stateful_set(1, volume_claim_templates=twice))
+    cluster.run_all()
+    assert [each.metadata.labels["is"] for each in cluster.list(PersistentVolumeClaim)] == ["b"]
+    assert cluster.get(Pod, "db-0")
+
+
+def test_no_pod_is_made_with_a_finalizer_that_is_not_valid() -> None:
+    cluster = Cluster()
+    owner = cluster.put(stateful_set(1))
+    cluster.change(owner, spec={"template": with_metadata(owner.spec.template, finalizers=("/a",))})
+    cluster.run_all()
+    assert not cluster.list(Pod)

@@ -156,3 +156,11 @@ def test_aliases_name_services_in_their_own_namespace_until_they_are_taken_away(
     zone.update(known(service("my-db"), *others))
     assert zone.records("my_db.default.svc.cluster.local") is None
     assert zone.records("shared.default.svc.cluster.local") == {"A": ("10.96.0.5",)}
+
+
+@pytest.mark.parametrize("number", [-1, 0, 70_000])
+def test_a_number_that_is_no_port_has_no_srv_record(number: int) -> None:
+    zone, port = Zone(), msgspec.structs.replace(WEB_PORT, port=number)
+    zone.update(known(service("web", ports=(HTTP,)), slice_of("web", endpoint("10.70.1.5"), ports=(port,))))
+    assert not zone.records("_http._tcp.web.default.svc.cluster.local")
+    assert zone.records("web.default.svc.cluster.local") == {"A": ("10.70.1.5",)}

@@ -220,6 +220,7 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
             plan.HostPath(name="v", path="/srv", kind="Directory"),
         ),
         (of(local=LocalVolumeSource(path="/disk")), plan.LocalFolder(name="v", path="/disk", read_only=False)),
+        (of(local=LocalVolumeSource(path="disk")), plan.LocalFolder(name="v", path="/disk", read_only=False)),
         (
             mine(of(local=LocalVolumeSource(path="/x"))),
             plan.ProvisionedFolder(name="v", volume="pv", uid="", made=False, read_only=False),

@@ -1,0 +1,78 @@
+"""Test odd values that Kubernetes takes although they cannot work, and what an upgrade holds back of them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.api import codec, kinds
+from tests.kubernetes.yardstick import MERGE, Yardstick, collection_path, unknown_differences
+from tests.unit.api.valid_objects import changed_json
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import PODS, pod
+from tests.unit.master.apiserver.test_unsupported import node
+
+CLAIM = {
+    "metadata": {"name": "data"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+HELD_BACK = (
+    ("Pod", "spec.terminationGracePeriodSeconds", 2**62),
+    ("Job", "spec.activeDeadlineSeconds", 2**62),
+    ("CronJob", "spec.startingDeadlineSeconds", 2**62),
+    ("CronJob", "spec.jobTemplate.metadata", {"labels": {"chart": "a-1+2"}}),
+    ("Deployment", "spec.template.metadata.finalizers", ["/a"]),
+    ("StatefulSet", "spec.volumeClaimTemplates", [CLAIM, CLAIM]),
+    ("EndpointSlice", "ports", [{"port": 70_000}]),
+    ("PersistentVolume", "spec.local.path", "mnt/disk"),
+)
+HARMLESS = (
+    ("EndpointSlice", "ports", [{"port": 0}]),
+    ("LimitRange", "spec.limits", [{"type": "Container", "min": {"cpu": "-1"}}]),
+    ("Pod", "spec.securityContext", {"seccompProfile": {"type": "Localhost", "localhostProfile": ""}}),
+    ("Pod", "spec.resources", {"limits": {"memory": "1Gi"}}),
+    ("CSIStorageCapacity", "maximumVolumeSize", "-1"),
+)
+
+
+def odd(kind: str, path: str, value: Any) -> tuple[str, Any]:
+    """Return where to try the creation of a valid object with this value, and the object."""
+    body = changed_json(kind, path, value) | {"metadata": {"name": "odd"}}
+    return f"{collection_path(kinds.by_name(kind))}?dryRun=All", body
+
+
+async def test_they_are_taken_alike(both: Yardstick) -> None:
+    for kind, path, value in (*HELD_BACK, *HARMLESS):
+        theirs, ours = await both.ask("POST", *odd(kind, path, value))
+        assert theirs.is_success, theirs.value
+        assert not unknown_differences(kind, theirs, ours), path
+
+
+async def test_what_the_previous_version_fails_on_waits_until_it_is_gone() -> None:
+    api = Api()
+    await api.made("POST", PODS, pod("stored", terminationGracePeriodSeconds=2**62))
+    api.store.put(node("v0.1.0"))
+    for case in HELD_BACK:
+        assert "until no host runs version 0.1.0" in (await api.call("POST", *odd(*case))).value["message"], case
+    for case in HARMLESS:
+        await api.made("POST", *odd(*case))
+    await api.made("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+
+
+@pytest.mark.parametrize("is_sidecar", [False, True])
+async def test_a_pod_with_limits_requests_what_its_containers_need_at_once(both: Yardstick, is_sidecar: bool) -> None:
+    first, main = ({"name": name, "image": "a:1", "resources": {"requests": {"cpu": "200m"}}} for name in ("a", "b"))
+    first |= {"restartPolicy": "Always"} if is_sidecar else {}
+    body = pod(initContainers=[first], containers=[main], resources={"limits": {"memory": "1Gi"}})
+    theirs, ours = (each.value["spec"]["resources"] for each in await both.ask("POST", f"{PODS}?dryRun=All", body))
+    assert ours == theirs and ours["requests"]["cpu"] == ("400m" if is_sidecar else "200m")
+
+
+async def test_a_pod_that_was_stored_with_fewer_requests_can_be_labelled() -> None:
+    api, whole = Api(), {"limits": {"memory": "1Gi"}, "requests": {"memory": "1Gi"}}
+    main = {"name": "a", "image": "a:1", "resources": {"requests": {"cpu": "200m"}}}
+    made = await api.made("POST", f"{PODS}?dryRun=All", pod("stored", containers=[main], resources=whole))
+    api.store.put(codec.from_builtins("Pod", made | {"spec": made["spec"] | {"resources": whole}}))
+    labelled = await api.made("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    assert labelled["spec"]["resources"] == whole
