@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import io
 import os
+import re
 import shutil
 import tarfile
 from collections.abc import AsyncIterable, Mapping
@@ -19,6 +20,7 @@ import msgspec
 import trio
 
 from orchestr8.api.images.names import parse
+from orchestr8.logs import get_logger
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient, error_message, open_answer
 from orchestr8.worker.runtime.image_store import (
@@ -96,6 +98,9 @@ class PullReport:
 
 _DOCKER_PREFIX = "/v1.40"
 _ANSWER_BYTES_MAX = 64 * 1024
+_HALF_WRITTEN = re.compile(r'for image with ID "([0-9a-f]{64})" \(consider removing the image')
+_LIST_TRIES = 5
+_WRITE_SECONDS = 1.0  # many times what a pull takes from an image's record to its manifest
 
 
 def _ignore(progress: PullProgress) -> None:
@@ -159,7 +164,7 @@ class PodmanImages:
         return True
 
     async def list(self) -> list[Image]:
-        return [image(item) for item in (await self._client.call("GET", "/images/json")).json()]
+        return [image(item) for item in await self._listed()]
 
     async def load(self, archive: AsyncIterable[bytes]) -> None:
         async with open_answer(self._socket_path, "POST", "/images/load", body=archive) as (status, pieces):
@@ -201,6 +206,26 @@ class PodmanImages:
             tar.add(catatonit, arcname="pause")
         query = {"reference": INFRA_IMAGE, "changes": 'ENTRYPOINT ["/pause","-P"]'}
         await self._client.call("POST", "/images/import", query, archive.getvalue(), content_type="application/x-tar")
+
+    async def _listed(self) -> Any:
+        """Return Podman's list of images, which it refuses as long as one of them is half written.
+
+        One that stays so was left by an interrupted pull, and is removed.
+        """
+        suspect = ""
+        for _ in range(_LIST_TRIES - 1):
+            try:
+                return (await self._client.call("GET", "/images/json")).json()
+            except RuntimeFailed as error:
+                if not (found := _HALF_WRITTEN.search(error.message)):
+                    raise
+            if found[1] == suspect:
+                get_logger().info("removing an image that podman has left half written", image=suspect[:12])
+                await self.remove(suspect)
+            else:
+                suspect = found[1]
+                await trio.sleep(_WRITE_SECONDS)
+        return (await self._client.call("GET", "/images/json")).json()
 
 
 def image(entry: Mapping[str, Any]) -> Image:

@@ -22,6 +22,7 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
+from tests.cluster.lab.registry import WEB
 from tests.cluster.runtime.inside.real import IMAGE, SOCKET
 
 UID = "7cbce756-ed39-4783-9c12-c8539eee70a9"
@@ -101,3 +102,19 @@ async def test_a_pod_without_its_first_process_that_appears_while_the_worker_run
         assert podman("pod", "ps", "--format={{.Name}}") == ["of-others"]
         podman("pod", "rm", "of-others")
         await runs_and_leaves_nothing(runtime, await runtime.create_sandbox(SANDBOX))
+
+
+async def test_an_image_whose_pull_ended_before_its_manifest(storage: Path) -> None:
+    async with open_podman(SOCKET) as runtime:
+        pulled = await runtime.images.pull(WEB)
+    file = storage / "overlay-images" / "images.json"
+    records = json.loads(file.read_text())
+    (record,) = (each for each in records if each["id"] == pulled.id)
+    record.update({"names": [], "big-data-names": [], "big-data-sizes": {}, "big-data-digests": {}})
+    file.write_text(json.dumps(records))
+    for data in (storage / "overlay-images" / pulled.id).iterdir():
+        data.unlink()
+    async with open_podman(SOCKET) as runtime:
+        listed = await runtime.images.list()
+        assert pulled.id not in [each.id for each in listed] and any(IMAGE in each.names for each in listed)
+        assert (await runtime.images.pull(WEB)).id == pulled.id
