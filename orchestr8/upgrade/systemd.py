@@ -26,22 +26,22 @@ class SystemdServices:
 
     def restart(self, role: str, seconds: float) -> None:
         try:
-            _run("systemctl", "restart", _unit(role), seconds=seconds)
+            _run("systemctl", "restart", unit_of(role), seconds=seconds)
         except Conflict as error:
-            raise Conflict(f"{_unit(role)} did not start{_last_words(role)}") from error
+            raise Conflict(f"{unit_of(role)} did not start{_last_words(role)}") from error
         self._started[role] = _shown(role, "MainPID")
 
     def check_still_runs(self, role: str) -> None:
         if _shown(role, "MainPID") != self._started[role]:
-            raise Conflict(f"{_unit(role)} ended soon after its start (journalctl -u {_unit(role)})")
+            raise Conflict(f"{unit_of(role)} ended soon after its start (journalctl -u {unit_of(role)})")
 
 
-def _unit(role: str) -> str:
+def unit_of(role: str) -> str:
     return f"orchestr8-{role}.service"
 
 
 def _shown(role: str, name: str) -> str:
-    return _run("systemctl", "show", "--value", f"--property={name}", _unit(role))
+    return _run("systemctl", "show", "--value", f"--property={name}", unit_of(role))
 
 
 def _last_words(role: str) -> str:
@@ -49,11 +49,11 @@ def _last_words(role: str) -> str:
     try:
         _run("journalctl", "--sync")
         line = _run(
-            "journalctl", "--quiet", "--output=cat", "--lines=1", f"--unit={_unit(role)}", "--identifier=orchestr8"
+            "journalctl", "--quiet", "--output=cat", "--lines=1", f"--unit={unit_of(role)}", "--identifier=orchestr8"
         )
     except Conflict:
         line = ""
-    return f" ({line[-_LINE_CHARACTERS:] or f'journalctl -u {_unit(role)}'})"
+    return f" ({line[-_LINE_CHARACTERS:] or f'journalctl -u {unit_of(role)}'})"
 
 
 def _run(*command: str, seconds: float = _COMMAND_SECONDS) -> str:

@@ -13,6 +13,7 @@ from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import Failure, needs_root
 from orchestr8.cli.host import packages, units
 from orchestr8.release import file, keys, tree, versions
+from orchestr8.upgrade.systemd import unit_of
 
 
 def place_program() -> None:
@@ -63,7 +64,7 @@ def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | N
         return
     place_program()
     # The units of a virtual environment may be its owner's own.
-    if tree.running_tree() is not None or not all((units.UNIT_DIR / units.unit_of(role)).exists() for role in roles):
+    if tree.running_tree() is not None or not all((units.UNIT_DIR / unit_of(role)).exists() for role in roles):
         place_files()
 
 

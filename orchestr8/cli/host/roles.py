@@ -13,6 +13,7 @@ from orchestr8.cli import hosts, output
 from orchestr8.cli.host import access, units
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
+from orchestr8.upgrade.systemd import unit_of
 
 _READY_SECONDS = 300.0
 _API_SECONDS = 30.0
@@ -29,7 +30,7 @@ def start_master(settings: MasterSettings, *, must_vote: bool = True) -> None:
             answer.update(cluster.api.get(hosts.MASTERS_PATH))
             return awaited_of_new_master(name, answer, must_vote=must_vote)
 
-        hosts.wait_while(awaited, _READY_SECONDS, f"journalctl -u {units.unit_of('master')}")
+        hosts.wait_while(awaited, _READY_SECONDS, f"journalctl -u {unit_of('master')}")
     if answer["quorum"]:
         click.echo(f"master {name} is ready")
         output.print_warnings(answer.get("warnings") or ())
@@ -69,7 +70,7 @@ def start_worker(settings: WorkerSettings) -> None:
             answered_at = time.monotonic()
             return "" if is_ready else f"node {name} is not Ready"
 
-        hosts.wait_while(awaited, _READY_SECONDS, f"orchestr8 doctor; journalctl -u {units.unit_of('worker')}")
+        hosts.wait_while(awaited, _READY_SECONDS, f"orchestr8 doctor; journalctl -u {unit_of('worker')}")
     if is_ready:
         click.echo(f"node {name} is ready")
     else:

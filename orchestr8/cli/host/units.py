@@ -18,6 +18,7 @@ import click
 from orchestr8.cli.failures import Failure, failure_of_file
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
+from orchestr8.upgrade.systemd import unit_of
 
 ROLES = ("master", "worker")
 UNIT_DIR = Path("/etc/systemd/system")
@@ -34,10 +35,6 @@ def has_systemd() -> bool:
 
 def systemd_runs() -> bool:
     return SYSTEMD_DIR.is_dir()
-
-
-def unit_of(role: str) -> str:
-    return f"orchestr8-{role}.service"
 
 
 def active_roles() -> list[str]:

@@ -22,6 +22,7 @@ from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
 from orchestr8.names import host_name, host_port, with_port
+from orchestr8.upgrade.systemd import unit_of
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings
@@ -99,7 +100,7 @@ def join(
     with reporting_errors(of_api=False):
         must_be_writable(folder, drop_in.parent)  # all is checked before the token is used up
         if files.load_identity(folder) is not None and not force:
-            hint = f"to start it: systemctl enable --now {units.unit_of(role)}; to join another cluster, add --force"
+            hint = f"to start it: systemctl enable --now {unit_of(role)}; to join another cluster, add --force"
             raise Failure(f"this host has joined already ({folder})", hint, 4)
         chosen_address = own_address or _route_address(where)
         parsed = join_tokens.parse(_token(token, token_file))
@@ -114,7 +115,7 @@ def join(
             return
     if role == "worker":
         _warn_about_requirements()
-    unit = units.unit_of(role)
+    unit = unit_of(role)
     if (units.UNIT_DIR / unit).exists():
         click.echo(f"start it:  systemctl enable --now {unit}")
     else:
