@@ -25,7 +25,6 @@ from orchestr8.errors import BadRequest, Invalid, NotFound
 from orchestr8.store.command import Key
 
 _DEPTH = limits.STORED_JSON_DEPTH
-_LONG_BYTES = 16 * limits.KIB
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _ONE_BRACKET_TYPE = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS = bytes(set(range(256)) - set(b'{}[]"'))
@@ -99,29 +98,13 @@ def from_put(key: Key, data: bytes, revision: int, decoded: DecodedCache, level:
     meta = obj.metadata
     if meta.namespace != key.namespace or meta.name != key.name or not key.name:
         raise Invalid(f"metadata names {meta.namespace}/{meta.name}, the key {key.namespace}/{key.name}")
-    numbered = with_metadata(obj, resource_version=str(revision))
-    json = b"" if len(data) > _LONG_BYTES else codec.encode(numbered)  # sorting the keys of a long object takes longer
-    if not json or not _has_all_fields(json, revision, data, meta.resource_version):
-        json = _numbered(data, revision)
-    return _made(key, revision, json, numbered, decoded)
+    return _made(key, revision, _numbered(data, revision), with_metadata(obj, resource_version=str(revision)), decoded)
 
 
 def from_snapshot(key: Key, json: bytes, revision: int, decoded: DecodedCache) -> StoredObject:
     """Return an object of a snapshot, byte for byte as it was. Raise Orchestr8Error for an unknown kind or body."""
     _check_depth(json)
     return _made(key, revision, json, _decode(key.kind, json), decoded)
-
-
-def _has_all_fields(json: bytes, revision: int, data: bytes, before: str | None) -> bool:
-    """Tell whether ``json`` equals ``data`` except for its resourceVersion, which was ``before``.
-
-    Then this version knows all fields. That is so with nearly every write; ``_numbered`` would return the same, more
-    slowly.
-    """
-    head, _, tail = json.partition(b'"resourceVersion":"%d"' % revision)
-    if before:
-        return data == b'%s"resourceVersion":"%s"%s' % (head, before.encode(), tail)
-    return data == (head + tail[1:] if tail[:1] == b"," else head[:-1] + tail)
 
 
 def _numbered(data: bytes, revision: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Test that long objects, which take a shorter way into the state, get the same bytes and refusals as short ones."""
+"""Test that objects get the same bytes and refusals in the state, however long they are."""
 
 from __future__ import annotations
 
@@ -42,18 +42,15 @@ def test_what_is_nested_too_deep_is_refused_however_long_it_is() -> None:
         from_put(Key("ConfigMap", "a", "b"), text, 1, DecodedCache(), 99)
 
 
-def test_a_long_object_is_kept_as_a_short_one_would_be(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_long_object_is_kept_as_a_short_one_would_be() -> None:
     entry = ManagedFieldsEntry(manager="me")
     meta = ObjectMeta(name="b", namespace="a", labels={"a": "b"}, uid="u", managed_fields=(entry,), finalizers=("f",))
     for data in ({}, {f"key-{number}": "x" for number in range(2000)}):
         for revision in (None, "7"):
             obj = ConfigMap(metadata=ObjectMeta(**{**_fields(meta), "resource_version": revision}), data=data)
-            kept = []
-            for long_bytes in (0, 10**9):
-                monkeypatch.setattr(stored, "_LONG_BYTES", long_bytes)
-                kept.append(from_put(Key("ConfigMap", "a", "b"), codec.encode(obj), 12, DecodedCache(), 99))
-            assert kept[0].json == kept[1].json == codec.encode(kept[0].obj)
-            assert kept[0].obj.metadata.resource_version == "12"
+            kept = from_put(Key("ConfigMap", "a", "b"), codec.encode(obj), 12, DecodedCache(), 99)
+            assert kept.json == codec.encode(kept.obj)
+            assert kept.obj.metadata.resource_version == "12"
 
 
 def _fields(meta: ObjectMeta) -> dict[str, Any]:

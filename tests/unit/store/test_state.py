@@ -28,7 +28,6 @@ from orchestr8.store.command import (
     encode_batch,
 )
 from orchestr8.store.state import State
-from orchestr8.store.stored import _numbered
 from tests.unit.store.build import config_map, delete, expect, filled, key, pod, put, run, txn
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
@@ -311,11 +310,10 @@ _metas = st.fixed_dictionaries(
 
 @given(_objects, _metas)
 def test_an_object_is_kept_as_it_would_be_encoded_with_its_revision(obj: Any, meta: dict[str, Any]) -> None:
-    """Both ways to an object's JSON must lead to the same bytes, whether this version knows all its fields or not."""
+    """Masters of earlier versions encode the object anew, and all masters must come to the same bytes."""
     obj = with_metadata(obj, **meta)
     (kept,) = filled(obj).view().stored_list(obj.kind)
     assert kept.json == codec.encode(with_metadata(obj, resource_version="1")) == codec.encode(kept.obj)
-    assert kept.json == _numbered(codec.encode(obj), 1)
 
 
 @given(_logs)
