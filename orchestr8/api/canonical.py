@@ -22,8 +22,8 @@ _SHORT_KEYS = 64
 _SCALARS = frozenset((str, int, float, bool, type(None), msgspec.Raw))
 
 
-class _LastStruct:
-    """Encode without sorting, and remember the last struct: one write asks several times how large its object is.
+class LastStruct:
+    """Encode without sorting, and remember the last struct: one write asks several times about the same one.
 
     Structs never change. Threads may ask too, so the struct and its text are replaced together.
     """
@@ -40,7 +40,7 @@ class _LastStruct:
         return text
 
 
-unsorted = _LastStruct().encode
+unsorted = LastStruct().encode
 
 
 def encode(value: Any) -> bytes:

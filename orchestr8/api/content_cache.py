@@ -6,8 +6,7 @@ from collections.abc import Callable
 from functools import lru_cache, wraps
 from typing import TypeVar
 
-import msgspec
-
+from orchestr8.api.canonical import LastStruct
 from orchestr8.api.fields import ApiStruct
 
 N = TypeVar("N", bound=ApiStruct)
@@ -15,6 +14,7 @@ R = TypeVar("R")
 
 _MOST = 512  # answers of each function
 _BYTES_MAX = 8 * 1024  # a longer object is seldom one of many
+_content = LastStruct().encode
 
 
 class _Same:
@@ -42,7 +42,7 @@ def cached_by_content(function: Callable[[N], R]) -> Callable[[N], R]:
 
     @wraps(function)
     def ask(struct: N) -> R:
-        text = msgspec.json.encode(struct)
+        text = _content(struct)
         return answer(_Same(struct, text)) if len(text) <= _BYTES_MAX else function(struct)
 
     return ask

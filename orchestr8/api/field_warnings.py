@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from orchestr8.api import quantity
+from orchestr8.api.content_cache import cached_by_content
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.pods.pod import Container, EphemeralContainer, NodeSelectorTerm, Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.pods.volumes import Volume, VolumeProjection
@@ -61,7 +62,15 @@ def field_warnings(obj: Object) -> Iterator[str]:
     for key in meta.annotations:
         if advice := _OLD_ANNOTATIONS.get(key) or _OLD_ANNOTATIONS.get(key.partition("/")[0]):
             yield f"{above}metadata.annotations[{key}]: {advice}"
-    path = f"{above}spec"
+    yield from _pod_warnings(spec) if isinstance(obj, Pod) else _spec_warnings(spec, f"{above}spec")
+
+
+@cached_by_content
+def _pod_warnings(spec: PodSpec) -> tuple[str, ...]:
+    return tuple(_spec_warnings(spec, "spec"))
+
+
+def _spec_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     if (spec.termination_grace_period_seconds or 0) < 0:
         advice = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{path}.terminationGracePeriodSeconds: {advice}"

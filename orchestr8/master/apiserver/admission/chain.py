@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import validation
-from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding
-from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration
+from orchestr8.api.admission.policies import MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding
+from orchestr8.api.admission.webhooks import MutatingWebhookConfiguration, ValidatingWebhookConfiguration
 from orchestr8.api.config import Namespace
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import with_metadata
@@ -45,7 +45,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
         """Return the object that a create stores. Raises BadRequest, Forbidden, Invalid and HttpError."""
         draft = prepare_create(self.target, obj, view, self.context)
         uid, warnings = draft.metadata.uid, _NO_WARNINGS
-        if _may_mutate(view):
+        if view.derived(_MUTATORS, _may_mutate):
             changed, warnings = await self._mutate(self._review("CREATE", None, draft, view), view)
             draft = with_metadata(prepare_create(self.target, changed, view, self.context), uid=uid)
         admitted = await check_create(self.target, draft, view, self.context)
@@ -56,7 +56,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
         Raises HttpError and Invalid.
         """
-        if _may_mutate(view):
+        if view.derived(_MUTATORS, _may_mutate):
             changed, _ = await self._mutate(self._review("CREATE", None, pod, view), view)
             pod = with_metadata(changed, name=pod.metadata.name, uid=pod.metadata.uid, namespace=pod.metadata.namespace)
             raise_invalid(self.target, pod.metadata.name, validation.validate_create(pod))
@@ -69,7 +69,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
         Raises like ``create``, and Conflict.
         """
         draft, warnings = prepare_update(self.target, old, new), _NO_WARNINGS
-        if _may_mutate(view):
+        if view.derived(_MUTATORS, _may_mutate):
             changed, warnings = await self._mutate(self._review("UPDATE", old, draft, view), view)
             draft = prepare_update(self.target, old, changed)
         admitted = await check_update(self.target, old, draft, view, self.context)
@@ -95,6 +95,8 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
     async def validate(self, operation: Operation, old: Any, new: Any, view: View) -> tuple[str, ...]:
         """Ask the policies and webhooks that may only refuse; return their warnings. Raises HttpError and Forbidden."""
+        if not view.derived(_VALIDATORS, _may_refuse):
+            return ()
         review = self._review(operation, old, new, view)
         return (
             *await check_validating_policies(self.deps, view, review),
@@ -131,9 +133,13 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
 _NO_WARNINGS: Sequence[str] = ()
 _STREAM_FLAGS = ("stdin", "stdout", "stderr", "tty")
+_MUTATORS = frozenset(each.__name__ for each in (MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration))
+_VALIDATORS = frozenset(each.__name__ for each in (ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration))
 
 
 def _may_mutate(view: View) -> bool:
-    return any(
-        view.stored_list(each.__name__) for each in (MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration)
-    )
+    return any(map(view.count, _MUTATORS))
+
+
+def _may_refuse(view: View) -> bool:
+    return any(map(view.count, _VALIDATORS))
