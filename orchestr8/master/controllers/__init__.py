@@ -32,7 +32,8 @@ class Controller(msgspec.Struct, frozen=True):
     """Names the functions of one controller and the changes that it follows.
 
     ``kinds``: whose changes it follows, None for all. ``pause_seconds``: between two looks at one key, so that a burst
-    of changes is answered by few writes; the first look is never delayed.
+    of changes is answered by few writes; the first look is never delayed. ``subjects``: the kinds of its keys, if it
+    does nothing about a key without an object; in a cluster that has none of them, no change concerns it.
     """
 
     name: str
@@ -41,3 +42,4 @@ class Controller(msgspec.Struct, frozen=True):
     decide: Callable[[View, Key, Moment], Plan]
     kinds: frozenset[str] | None = None
     pause_seconds: float = 0.0
+    subjects: tuple[str, ...] = ()

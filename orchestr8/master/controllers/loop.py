@@ -113,7 +113,8 @@ async def _as_it_is(controller: str, txn: Txn) -> Txn:
 
 async def _follow(workers: Sequence[_Worker], store: StateReader) -> None:
     """Queue the keys that changes concern."""
-    by_kind: dict[str, list[_Worker]] = {}
+    present: list[str] = []
+    by_kind: dict[str, list[_Worker]] = {}  # for as long as the cluster has objects of the same kinds
     while True:
         since = store.revision
         _look_at_everything(workers, store)
@@ -121,10 +122,12 @@ async def _follow(workers: Sequence[_Worker], store: StateReader) -> None:
             async with store.watch(since) as changes:
                 async for batch in changes:
                     view = store.view()
+                    if view.kinds() != present:
+                        present, by_kind = view.kinds(), {}
                     for change in batch:
                         kind = change.key.kind
                         if kind not in by_kind:
-                            by_kind[kind] = [worker for worker in workers if worker.concerns(kind)]
+                            by_kind[kind] = [worker for worker in workers if worker.concerns(kind, present)]
                         for worker in by_kind[kind]:
                             worker.queue_change(change, view)
         except Expired:
@@ -195,8 +198,10 @@ class _Worker:
         self._failures: dict[Key, int] = {}
         self._woken = trio.Event()
 
-    def concerns(self, kind: str) -> bool:
-        return self._controller.kinds is None or kind in self._controller.kinds
+    def concerns(self, kind: str, present: Sequence[str]) -> bool:
+        """Return whether a change of ``kind`` may concern it in a cluster with objects of the ``present`` kinds."""
+        kinds, subjects = self._controller.kinds, self._controller.subjects
+        return (kinds is None or kind in kinds) and (not subjects or any(each in present for each in subjects))
 
     def queue_change(self, change: Change, view: View) -> None:
         for key in self._controller.affected(change, view):

@@ -64,6 +64,17 @@ _OF_DAEMON_SETS = ("DaemonSet", "Pod", "ControllerRevision", "Node")
 _OF_REPLICA_SETS = ("ReplicaSet", "ReplicationController", "Pod")
 _SCALED = ("Deployment", "ReplicaSet", "ReplicationController", "StatefulSet")
 _STORAGE = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node")
+# Of those that follow every pod, and have no work in many clusters.
+_SUBJECTS = {
+    custom_resource_definitions: ("CustomResourceDefinition",),
+    daemonset: ("DaemonSet",),
+    deployment: ("Deployment",),
+    disruption: ("PodDisruptionBudget",),
+    replicaset: ("ReplicaSet", "ReplicationController"),
+    resource_quotas: ("ResourceQuota",),
+    statefulset: ("StatefulSet",),
+    volume_lifecycle: ("PersistentVolume", "PersistentVolumeClaim"),
+}
 
 
 class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -185,4 +196,5 @@ def _of(name: str, decider: Any, *kinds: str, pause_seconds: float = 0.0, **argu
         decide=partial(decide, **arguments),
         kinds=frozenset(kinds) or None,
         pause_seconds=pause_seconds,
+        subjects=_SUBJECTS.get(decider, ()),
     )

@@ -19,7 +19,7 @@ from orchestr8.clock import Clock
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controllers import Controller, loop
 from orchestr8.master.controllers.loop import run_controllers
-from orchestr8.store.command import Key, Put, Txn
+from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from tests.unit.master.controllers.cluster import EPOCH, LocalStore, World, deployment, key, node, pod, template
 
@@ -37,10 +37,11 @@ class Beating:
 class Recording:
     """A controller that writes down when it was asked, and answers with ``plan``."""
 
-    def __init__(self, plan=lambda: Plan(), pause_seconds=0.0):
+    def __init__(self, plan=lambda: Plan(), pause_seconds=0.0, subjects=()):
         self.looks = []
         self._plan = plan
         self._pause_seconds = pause_seconds
+        self._subjects = subjects
 
     def controller(self):
         return Controller(
@@ -50,6 +51,7 @@ class Recording:
             decide=self._decide,
             kinds=frozenset({"Namespace"}),
             pause_seconds=self._pause_seconds,
+            subjects=self._subjects,
         )
 
     def _decide(self, view, key, now):
@@ -85,6 +87,17 @@ async def test_a_change_wakes_only_the_controllers_that_follow_its_kind(autojump
         assert recording.looks == []
         await write(store, world, Namespace(metadata=ObjectMeta(name="shop", uid="u")))
         assert [name for name, _ in recording.looks] == ["shop"]
+
+
+async def test_a_controller_follows_changes_only_while_the_cluster_has_one_of_its_subjects(autojump_clock):
+    recording, world = Recording(subjects=("Pod",)), World()
+    async with running(world, recording) as store:
+        recording.looks.clear()
+        await write(store, world, Namespace(metadata=ObjectMeta(name="before", uid="u")))
+        await write(store, world, Namespace(metadata=ObjectMeta(name="with", uid="v")), pod("a"))
+        await store.propose(Txn("", (), (Delete(key(pod("a"))),)))
+        await write(store, world, Namespace(metadata=ObjectMeta(name="after", uid="w")))
+        assert [name for name, _ in recording.looks] == ["with"]
 
 
 async def write(store, world, *objects):
