@@ -24,6 +24,7 @@ from orchestr8.master.scheduler.affinity.index import AffinityIndex, EffectiveCo
 from orchestr8.master.scheduler.csi import volume_limits
 from orchestr8.master.scheduler.devices.index import DEVICE_KINDS, DeviceIndex
 from orchestr8.master.scheduler.devices.pod_devices import PodDevices
+from orchestr8.master.scheduler.families import PodFamilies
 from orchestr8.master.scheduler.filters import STATIC_FILTERS
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import (
@@ -31,7 +32,6 @@ from orchestr8.master.scheduler.info import (
     NodeAllocation,
     NodeInfo,
     NodeRequirements,
-    PodFamilies,
     PodInfo,
     node_info,
 )

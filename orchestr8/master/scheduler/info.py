@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from typing import Protocol
-from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -20,8 +19,6 @@ from orchestr8.api.devices.node_devices import runs_claims
 from orchestr8.api.pods.host_ports import HostPort
 from orchestr8.api.pods.pod import (
     NodeSelectorTerm,
-    Pod,
-    PodSpec,
     PreferredSchedulingTerm,
     Toleration,
 )
@@ -30,8 +27,8 @@ from orchestr8.api.status import condition_status
 from orchestr8.api.storage.volume import VOLUMES_PATH, TopologySelectorTerm
 from orchestr8.api.well_known import HOSTNAME_LABEL, ZONE_LABEL
 from orchestr8.master.batches import TransactionStep
-from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints, pod_constraints
-from orchestr8.master.scheduler.pod_requests import PodRequests, pod_requests, resource_amount
+from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints
+from orchestr8.master.scheduler.pod_requests import PodRequests, resource_amount
 
 _PLAIN_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage", "pods"})
 SCHEDULER_NAMES = (None, "", "default-scheduler")
@@ -78,7 +75,7 @@ NO_VOLUME_REQUIREMENTS = VolumeRequirements()
 class NodeRequirements:
     """Holds what a family requires of a node whatever runs there.
 
-    Compared by identity: ``PodFamilies`` shares equal ones.
+    Compared by identity: families.py shares equal ones.
     """
 
     __slots__ = (
@@ -174,92 +171,6 @@ class PodInfo(msgspec.Struct, frozen=True):
         """Return the sort key: by priority, then those with a nominated node, then by age; the name only settles
         ties."""
         return (-self.priority, not self.nominated_node, self.created_seconds, self.namespace, self.name)
-
-
-class PodFamilies:
-    """Gives equal families and requirements one identity for as long as somebody holds them."""
-
-    def __init__(self) -> None:
-        self._requirements: WeakValueDictionary[object, NodeRequirements] = WeakValueDictionary()
-        self._families: WeakValueDictionary[object, PodFamily] = WeakValueDictionary()
-
-    def read(
-        self,
-        pod: Pod,
-        before: PodInfo | None = None,
-        volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS,
-        devices: DeviceClaims | None = None,
-    ) -> PodInfo:
-        """Return the pod's ``PodInfo``.
-
-        ``before``: that of the same pod under an equal spec and owner, whose family is taken over unread. ``volumes``
-        and ``devices``: what its claims require.
-        """
-        meta, spec, node_name = pod.metadata, pod.spec, pod.spec.node_name or ""
-        created = meta.creation_timestamp
-        finished = pod.has_finished
-        constraints = NO_CONSTRAINTS
-        if spec.affinity is not None or spec.topology_spread_constraints:
-            constraints = (
-                before.constraints if before is not None and before.labels == meta.labels else pod_constraints(pod)
-            )
-        unbound = not node_name and not finished and meta.deletion_timestamp is None
-        return PodInfo(
-            namespace=meta.namespace or "",
-            name=meta.name or "",
-            uid=meta.uid or "",
-            family=before.family if before is not None else self._family(pod, volumes, devices),
-            priority=spec.priority or 0,
-            created_seconds=int(created.timestamp()) if created is not None else 0,
-            node_name=node_name,
-            gates=tuple(gate.name for gate in spec.scheduling_gates),
-            is_pending=unbound and spec.scheduler_name in SCHEDULER_NAMES,
-            occupies_node=bool(node_name) and not finished,
-            is_terminating=meta.deletion_timestamp is not None,
-            may_preempt=spec.preemption_policy != "Never",
-            nominated_node=pod.status.nominated_node_name or "",
-            labels=meta.labels,
-            constraints=constraints,
-        )
-
-    def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
-        requests = pod_requests(pod)
-        if volumes.unbound_claims:
-            fresh_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
-            requests = msgspec.structs.replace(requests, volume_bytes=fresh_bytes)
-        owner = next((o.uid for o in pod.metadata.owner_references if o.controller), "")
-        requirements = self._needs_of(pod, volumes)
-        if devices is not None:
-            return PodFamily(owner, requirements, requests, devices)
-        key = (owner, id(requirements), requests)
-        family = self._families.get(key)
-        if family is None:
-            self._families[key] = family = PodFamily(owner, requirements, requests)
-        return family
-
-    def _needs_of(self, pod: Pod, volumes: VolumeRequirements) -> NodeRequirements:
-        spec = pod.spec
-        affinity = spec.affinity.node_affinity if spec.affinity is not None else None
-        required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
-        key = (
-            tuple(sorted(spec.node_selector.items())),
-            required.node_selector_terms if required is not None else None,
-            affinity.preferred_during_scheduling_ignored_during_execution if affinity is not None else (),
-            spec.tolerations,
-            tuple(sorted(_images(spec))),
-            volumes,
-        )
-        requirements = self._requirements.get(key)
-        if requirements is None:
-            self._requirements[key] = requirements = NodeRequirements(*key)
-        return requirements
-
-
-def _images(spec: PodSpec) -> set[str]:
-    """Return the images of the containers and of the volumes that are images."""
-    references = [container.image for container in spec.containers]
-    references += [volume.image.reference for volume in spec.volumes if volume.image is not None]
-    return {image for image in references if image}
 
 
 class NodeInfo(msgspec.Struct, frozen=True, eq=False):

@@ -19,8 +19,9 @@ from orchestr8.api.pods.pod import (
     ResourceRequirements,
 )
 from orchestr8.master.scheduler.cluster import SchedulerCache
+from orchestr8.master.scheduler.families import PodFamilies
 from orchestr8.master.scheduler.framework import ClusterEvent
-from orchestr8.master.scheduler.info import PodFamilies
+from orchestr8.master.scheduler.info import VolumeRequirements
 from orchestr8.master.scheduler.pod_requests import PodRequests, pod_requests
 from tests.unit.master.nodes.fakes import FakeStore, key_of
 from tests.unit.master.scheduler.cluster import cluster, node, pod
@@ -95,6 +96,15 @@ def test_pods_of_one_template_and_owner_are_one_family() -> None:
     assert one.family is two.family
     assert other_owner.family is not one.family and other_owner.family.requirements is one.family.requirements
     assert other_demand.family is not one.family and other_demand.family.requirements is one.family.requirements
+
+
+def test_a_pod_is_not_taken_for_the_one_before_when_its_node_or_its_claims_give_it_something_else() -> None:
+    families, plain = PodFamilies(), pod("p", cpu="1", owner="rs")
+    shrinking = msgspec.structs.replace(plain, status=PodStatus(allocated_resources={"cpu": "2"}))
+    read = [families.read(each).family for each in (plain, shrinking, plain)]
+    assert [each.requests.cpu_millis for each in read] == [1000, 2000, 1000]
+    held = VolumeRequirements(("its claim is missing",))
+    assert families.read(plain, volumes=held).family.requirements.volumes == held
 
 
 def test_families_are_forgotten_with_their_last_pod() -> None:

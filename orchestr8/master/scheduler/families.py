@@ -1,0 +1,122 @@
+"""Read pods into ``PodInfo``, so that those which the scheduler cannot tell apart share one family. Pure."""
+
+from __future__ import annotations
+
+from weakref import WeakValueDictionary, ref
+
+import msgspec
+
+from orchestr8.api.pods.pod import (
+    Pod,
+    PodSpec,
+)
+from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, pod_constraints
+from orchestr8.master.scheduler.info import (
+    NO_VOLUME_REQUIREMENTS,
+    SCHEDULER_NAMES,
+    DeviceClaims,
+    NodeRequirements,
+    PodFamily,
+    PodInfo,
+    VolumeRequirements,
+)
+from orchestr8.master.scheduler.pod_requests import allocated_beyond_spec, pod_requests
+
+
+class PodFamilies:
+    """Gives equal families and requirements one identity for as long as somebody holds them."""
+
+    def __init__(self) -> None:
+        self._requirements: WeakValueDictionary[object, NodeRequirements] = WeakValueDictionary()
+        self._families: WeakValueDictionary[object, PodFamily] = WeakValueDictionary()
+        self._last: tuple[object, ref[PodFamily]] | None = None
+
+    def read(
+        self,
+        pod: Pod,
+        before: PodInfo | None = None,
+        volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS,
+        devices: DeviceClaims | None = None,
+    ) -> PodInfo:
+        """Return the pod's ``PodInfo``.
+
+        ``before``: that of the same pod under an equal spec and owner, whose family is taken over unread. ``volumes``
+        and ``devices``: what its claims require.
+        """
+        meta, spec, node_name = pod.metadata, pod.spec, pod.spec.node_name or ""
+        created = meta.creation_timestamp
+        finished = pod.has_finished
+        constraints = NO_CONSTRAINTS
+        if spec.affinity is not None or spec.topology_spread_constraints:
+            constraints = (
+                before.constraints if before is not None and before.labels == meta.labels else pod_constraints(pod)
+            )
+        unbound = not node_name and not finished and meta.deletion_timestamp is None
+        return PodInfo(
+            namespace=meta.namespace or "",
+            name=meta.name or "",
+            uid=meta.uid or "",
+            family=before.family if before is not None else self._family(pod, volumes, devices),
+            priority=spec.priority or 0,
+            created_seconds=int(created.timestamp()) if created is not None else 0,
+            node_name=node_name,
+            gates=tuple(gate.name for gate in spec.scheduling_gates),
+            is_pending=unbound and spec.scheduler_name in SCHEDULER_NAMES,
+            occupies_node=bool(node_name) and not finished,
+            is_terminating=meta.deletion_timestamp is not None,
+            may_preempt=spec.preemption_policy != "Never",
+            nominated_node=pod.status.nominated_node_name or "",
+            labels=meta.labels,
+            constraints=constraints,
+        )
+
+    def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
+        """Return the pod's family. The pods of one template come in a row, and only the first is read."""
+        if devices is not None:
+            return self._read_family(pod, volumes, devices)
+        spec = msgspec.structs.replace(pod.spec, node_name=None)
+        facts = pod.metadata.owner_references, spec, allocated_beyond_spec(pod), volumes
+        family = self._last[1]() if self._last is not None and self._last[0] == facts else None
+        if family is None:
+            family = self._read_family(pod, volumes, None)
+            self._last = facts, ref(family)
+        return family
+
+    def _read_family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
+        requests = pod_requests(pod)
+        if volumes.unbound_claims:
+            fresh_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
+            requests = msgspec.structs.replace(requests, volume_bytes=fresh_bytes)
+        owner = next((o.uid for o in pod.metadata.owner_references if o.controller), "")
+        requirements = self._needs_of(pod, volumes)
+        if devices is not None:
+            return PodFamily(owner, requirements, requests, devices)
+        key = (owner, id(requirements), requests)
+        family = self._families.get(key)
+        if family is None:
+            self._families[key] = family = PodFamily(owner, requirements, requests)
+        return family
+
+    def _needs_of(self, pod: Pod, volumes: VolumeRequirements) -> NodeRequirements:
+        spec = pod.spec
+        affinity = spec.affinity.node_affinity if spec.affinity is not None else None
+        required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
+        key = (
+            tuple(sorted(spec.node_selector.items())),
+            required.node_selector_terms if required is not None else None,
+            affinity.preferred_during_scheduling_ignored_during_execution if affinity is not None else (),
+            spec.tolerations,
+            tuple(sorted(_images(spec))),
+            volumes,
+        )
+        requirements = self._requirements.get(key)
+        if requirements is None:
+            self._requirements[key] = requirements = NodeRequirements(*key)
+        return requirements
+
+
+def _images(spec: PodSpec) -> set[str]:
+    """Return the images of the containers and of the volumes that are images."""
+    references = [container.image for container in spec.containers]
+    references += [volume.image.reference for volume in spec.volumes if volume.image is not None]
+    return {image for image in references if image}
