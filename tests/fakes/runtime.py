@@ -224,6 +224,9 @@ class FakeRuntime:
             raise RuntimeFailed("the container uses more memory than the new limit")
         container.spec = msgspec.structs.replace(container.spec, limits=limits)
 
+    async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
+        await self._verb("limit_pod")
+
     def limits(self, container_id: str) -> ResourceLimits:
         """Return the limits that are in force."""
         return self._containers[container_id].spec.limits

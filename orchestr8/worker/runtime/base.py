@@ -140,7 +140,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     log file reaches ``log_file_bytes``, the log continues in a new file. ``devices`` are files below /dev, or names of
     CDI devices (``vendor.com/class=name``). ``stop_signal`` is a name such as SIGUSR1; if it is empty, the image's
     signal or SIGTERM is used. ``process_namespace`` is the id of a running container whose processes this one sees and
-    signals; if it is empty, the container has a process namespace of its own.
+    signals; if it is empty, the container has a process namespace of its own. ``in_pod_group``: see ``limit_pod``.
     """
 
     name: str
@@ -152,6 +152,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
     limits: ResourceLimits = ResourceLimits()
+    in_pod_group: bool = False
     pids_limit: int = -1  # none
     log_file_bytes: int = 10 * 1024 * 1024
     oom_score_adj: int = 0
@@ -304,6 +305,10 @@ class Runtime(Protocol):
     async def update_container(self, container_id: str, limits: ResourceLimits) -> None:
         """Change the resource limits of a running container, unless they are in force already. Raise RuntimeFailed if
         that is impossible, for example because the container uses more memory than the new limit."""
+        ...
+
+    async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
+        """Limit what the pod's containers ``in_pod_group`` use together, until a reboot. Raise RuntimeFailed."""
         ...
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:

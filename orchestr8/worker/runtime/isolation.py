@@ -84,6 +84,11 @@ def oci_resources(limits: ResourceLimits) -> dict[str, Any]:
     return body | ({"cpu": cpu} if cpu else {})
 
 
+def cpu_weight(shares: int) -> int:
+    """Convert the shares of cgroup version 1 to the weight of version 2."""
+    return 1 + (shares - 2) * 9999 // 262142
+
+
 def are_limits_applied(pid: int, limits: ResourceLimits) -> bool:
     """Tell whether the kernel enforces exactly these limits on the process."""
     group = ControlGroup.of(pid)
@@ -91,7 +96,7 @@ def are_limits_applied(pid: int, limits: ResourceLimits) -> bool:
         return False
     if (group.cpu / "cpu.max").exists():
         quota, period = (group.cpu / "cpu.max").read_text().split()
-        weight = 1 + (limits.cpu_shares - 2) * 9999 // 262142
+        weight = cpu_weight(limits.cpu_shares)
         same_weight = not limits.cpu_shares or abs(_number(group.cpu / "cpu.weight") - weight) <= 1
     else:
         cpu = _cpu_folder(pid)

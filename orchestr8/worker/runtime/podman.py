@@ -45,6 +45,7 @@ from orchestr8.worker.runtime.isolation import (
 )
 from orchestr8.worker.runtime.log_folders import LogFolders
 from orchestr8.worker.runtime.logs import read_log, rotate_log
+from orchestr8.worker.runtime.pod_groups import PodGroups
 from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_leftovers import PodmanLeftovers
@@ -100,6 +101,7 @@ class PodmanRuntime:
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
         self._limits = process_limits()
         self._log_folders = LogFolders()
+        self._pod_groups = PodGroups(self._client)
         self._version = ""
         self._prepared = False
         self._preparing = trio.Lock()
@@ -216,6 +218,7 @@ class PodmanRuntime:
             for container in pod.get("Containers") or ():
                 self._forget(container["Id"])
             await trio.to_thread.run_sync(self._log_folders.remove_pods, [pod["Labels"][LABEL_POD_UID]])
+            await self._pod_groups.remove(pod["Labels"][LABEL_POD_UID])
 
     # -- containers -----------------------------------------------------------------------------------
 
@@ -224,6 +227,8 @@ class PodmanRuntime:
         with _without_collectors():
             log = await trio.to_thread.run_sync(self._log_folders.prepare, sandbox, spec)
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
+        if spec.in_pod_group:
+            body |= translate.in_group(await self._pod_groups.parent(sandbox.pod_uid))
         try:
             with self._leftovers.creating(sandbox.pod_uid):
                 made = await self._client.call("POST", "/containers/create", body=body)
@@ -254,6 +259,9 @@ class PodmanRuntime:
         if limits.memory_bytes and used > limits.memory_bytes:
             raise RuntimeFailed(f"the container uses {used} bytes of memory, more than the new limit")
         await self._client.call("POST", f"/containers/{container_id}/update", body=oci_resources(limits))
+
+    async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
+        await self._pod_groups.limit(pod_uid, limits)
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
         """Signal and wait here instead of in Podman's own stop, so that a long grace period occupies no thread."""

@@ -132,6 +132,14 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
     return body | security_body(spec.security) | {key: value for key, value in optional.items() if value}
 
 
+def in_group(parent: str) -> dict[str, Any]:
+    """Return the part of a container's body that puts it in a pod's control group.
+
+    Its monitor stays outside, so that what Podman runs after each exit and each exec does not count against the pod.
+    """
+    return {"cgroup_parent": parent, "cgroups_mode": "no-conmon"}
+
+
 def image_volume_name(pod_uid: str, volume: str) -> str:
     """Return the name of the container whose files are a volume. No container of the pod has a dot in its name."""
     return f"o8-{pod_uid}.{volume}"

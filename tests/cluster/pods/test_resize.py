@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.api import is_ready
+from tests.cluster.api import is_ready, until
 from tests.cluster.cluster import Cluster
+from tests.cluster.lab import Host, cgroups
 from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.space import Object, Space
 
@@ -82,3 +83,49 @@ def test_a_resource_may_need_a_restart_and_a_wish_too_large_is_told(cluster: Clu
     held = here.pod_when("restarts", "is told that it cannot be", is_infeasible)
     assert status_of(held)["resources"] == size("20m", "64Mi")
     here.delete("Pod", "restarts")
+
+
+def own_group(cluster: Cluster, pod: Object) -> tuple[Host, str]:
+    host = next(each for each in cluster.workers if each.name == pod["spec"]["nodeName"])
+    return host, "libpod_parent/pod" + pod["metadata"]["uid"].replace("-", "_")
+
+
+def pod_group(cluster: Cluster, pod: Object) -> list[int]:
+    """Return the memory limit, the CPU quota and the weight of the pod's own control group; nothing without one."""
+    host, group = own_group(cluster, pod)
+    files = [f"{group}/{name}" for name in ("memory.max", "cpu.max", "cpu.weight")]
+    files += [f"memory/{group}/memory.limit_in_bytes", f"cpu/{group}/cpu.cfs_quota_us", f"cpu/{group}/cpu.shares"]
+    read = host.run(["cat", *files], cwd="/sys/fs/cgroup", check=False).stdout
+    return [int(line.split()[0]) for line in read.splitlines()]
+
+
+@pytest.mark.conformance("In-place Pod Resize, burstable pod with pod-level resources")
+def test_containers_share_the_limits_of_their_pod(cluster: Cluster, here: Space) -> None:
+    def whole(millis: int, mebibytes: int) -> dict[str, Any]:
+        return size(f"{millis}m", f"{mebibytes}Mi") | {"requests": {"cpu": f"{millis // 2}m", "memory": "16Mi"}}
+
+    def expect(millis: int, mebibytes: int) -> Object:
+        wanted = whole(millis, mebibytes)
+        found = here.pod_when(
+            "shares", "has it", lambda pod: is_ready(pod) and pod["status"].get("resources") == wanted
+        )
+        shares = millis // 2 * 1024 // 1000
+        weight = 1 + (shares - 2) * 9999 // 262142 if cgroups.is_unified() else shares
+        assert pod_group(cluster, found) == [mebibytes * MIB, millis * 100, weight]
+        assert in_kernel(cluster, found) == (mebibytes * MIB, millis)
+        return found
+
+    here.create(pod("shares", container(), container(name="other"), resources=whole(900, 96)))
+    expect(900, 96)
+    for millis, mebibytes in ((1200, 128), (800, 64)):
+        change = json.dumps({"spec": {"resources": whole(millis, mebibytes)}})
+        cluster.kubectl("patch", "pod", "shares", "-n", here.name, "--subresource", "resize", "-p", change)
+        resized = expect(millis, mebibytes)
+    assert [each["restartCount"] for each in resized["status"]["containerStatuses"]] == [0, 0]
+    host, group = own_group(cluster, resized)
+    inside = host.run(["find", "/sys/fs/cgroup/", "-path", f"*/{group}/*", "-prune"], check=False).stdout
+    assert all(
+        each["containerID"].removeprefix("podman://") in inside for each in resized["status"]["containerStatuses"]
+    )
+    here.delete("Pod", "shares")
+    until("the group is removed", lambda: pod_group(cluster, resized), holds=lambda found: not found)

@@ -1,19 +1,21 @@
 """Translates a pod's container into what the runtime is asked for, and its resources into the kernel's limits. Pure.
 
 CPU requests are the weight under contention, limits the ceiling; the kernel kills the pods first that asked for the
-least memory. What the pod asks for as a whole (spec.resources) is the ceiling of each container without a limit of its
-own, and what its containers did not ask for themselves is shared among those that asked for nothing.
+least memory. What the pod asks for as a whole (spec.resources) bounds its containers together and each of them,
+and what its containers did not ask for themselves is shared among those that asked for nothing.
 Sources: Kubernetes, "Resource Management for Pods and Containers", "Node-pressure Eviction", "Pod-level resources".
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 from orchestr8.api import quantity
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
+from orchestr8.api.pods import resources as pod_resources
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
 from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.quantity import is_extended
@@ -26,6 +28,7 @@ from orchestr8.worker.runtime.isolation import ResourceLimits
 _LOG_FILE = "10Mi"
 _SHARES_PER_CORE = 1024
 _SHARES_MIN = 2
+_NANOS_PER_MILLI = 1_000_000
 _CPU_MILLIS_MIN = 10  # the kernel's shortest quota is 1 ms of each 100
 _OOM_SCORE_GUARANTEED = -997
 _OOM_SCORE_BEST_EFFORT = 1000
@@ -66,6 +69,7 @@ def container_spec(
         working_dir=container.working_dir or "",
         mounts=(*mounts, *(_OF_THE_PROXY if _is_proxy(pod, container) else ())),
         limits=limits_of(pod, container),
+        in_pod_group=pod_limits(pod) is not None,
         pids_limit=ground.defaults.pids_limit,
         log_file_bytes=quantity.memory_bytes(nodes.container_log_max_size or _LOG_FILE),
         oom_score_adj=oom_score(pod, container, node_memory_bytes),
@@ -105,13 +109,30 @@ def limits_of(pod: Pod, container: Container) -> ResourceLimits:
     """Return the kernel's limits for a container."""
     own, shared = container.resources or _NOTHING, pod.spec.resources or _NOTHING
     limits = {**shared.limits, **own.limits}
+    limits |= {name: min(limits[name], text, key=_ceiling) for name, text in shared.limits.items()}
     cpu_request = own.requests.get("cpu") or own.limits.get("cpu")
     millis = quantity.cpu_millis(cpu_request) if cpu_request else _share(pod, container, "cpu")
+    return _kernel_limits(limits, millis)
+
+
+def pod_limits(pod: Pod) -> ResourceLimits | None:
+    """Return the kernel's limits for all containers together, or None if the pod sets no resources as a whole."""
+    whole = pod.spec.resources
+    if whole is None or not (whole.limits or whole.requests):
+        return None
+    return _kernel_limits(whole.limits, pod_resources.requests(pod.spec).get("cpu", 0) // _NANOS_PER_MILLI)
+
+
+def _ceiling(limit: str) -> float:
+    return quantity.nanos(limit) or math.inf  # 0 is no limit
+
+
+def _kernel_limits(limits: Mapping[str, str], requested_millis: int) -> ResourceLimits:
     ceiling = quantity.cpu_millis(limits.get("cpu", "0"))
     return ResourceLimits(
         memory_bytes=quantity.memory_bytes(limits.get("memory", "0")),
         cpu_millis=max(ceiling, _CPU_MILLIS_MIN) if ceiling else 0,
-        cpu_shares=max(_SHARES_MIN, millis * _SHARES_PER_CORE // 1000),
+        cpu_shares=max(_SHARES_MIN, requested_millis * _SHARES_PER_CORE // 1000),
     )
 
 

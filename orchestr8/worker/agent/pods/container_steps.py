@@ -15,7 +15,7 @@ from orchestr8.clock import Clock
 from orchestr8.worker.agent.host.base import Host, ProbeFailed
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, decision, sync
-from orchestr8.worker.agent.pods.container_spec import limits_of
+from orchestr8.worker.agent.pods.container_spec import limits_of, pod_limits
 from orchestr8.worker.agent.pods.observed import EXIT_CODE_START_ERROR, ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.probes import run_handler
 from orchestr8.worker.runtime.base import (
@@ -67,6 +67,10 @@ class ContainerSteps:
     async def start(self, pod: Pod, step: decision.StartContainer, observed: ObservedPod) -> ObservedChange:
         container = container_order.step_container(pod, step.container)
         try:
+            await self._limit_pod(pod)  # before each start, since a reboot removes the group
+        except RuntimeFailed as error:  # the pod's limits still bound each container
+            self._event(pod, "Warning", "FailedCreatePodContainer", f"Error: {error.message}", container.name)
+        try:
             state = await self._runtime.start_container(step.container_id)
         except RuntimeFailed as error:
             self._event(pod, "Warning", "Failed", f"Error: {error.message}", container.name)
@@ -86,6 +90,7 @@ class ContainerSteps:
     async def resize(self, pod: Pod, step: decision.ResizeContainer) -> ObservedChange:
         container, seconds = container_order.step_container(pod, step.container), self._clock.monotonic_seconds()
         try:
+            await self._limit_pod(pod)
             await self._runtime.update_container(step.container_id, limits_of(pod, container))
         except RuntimeFailed as error:
             self._event(pod, "Warning", "ResizeError", f"Error: {error.message}", container.name)
@@ -103,6 +108,10 @@ class ContainerSteps:
             return now.with_resources(step.container_id, container, pod)
 
         return done
+
+    async def _limit_pod(self, pod: Pod) -> None:
+        if (limits := pod_limits(pod)) is not None:
+            await self._runtime.limit_pod(pod.metadata.uid, limits)
 
     async def stop(self, pod: Pod, step: decision.StopContainer, observed: ObservedPod) -> ObservedChange:
         least_seconds = step.least_seconds

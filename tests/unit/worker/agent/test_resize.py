@@ -18,6 +18,7 @@ from orchestr8.api.pods.pod import (
 )
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.container_spec import limits_of, oom_score
+from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from tests.unit.worker.agent.world import World, container, pod, world
 
@@ -246,3 +247,17 @@ async def test_a_restarted_agent_finds_the_limits_and_changes_nothing(autojump_c
         await w.start_agent()
         await w.cluster.until(lambda: really(w) == size("1"))
         assert w.cluster.restarts("uid-web") == 0
+
+
+def test_no_container_gets_more_than_its_pod() -> None:
+    wanted = pod(containers=(container(resources=size("2", "1Gi")),), resources=size("1", "2Gi"))
+    limits = limits_of(wanted, wanted.spec.containers[0])
+    assert (limits.cpu_millis, limits.memory_bytes) == (1000, GIB)
+
+
+async def test_a_pod_runs_where_its_own_control_group_cannot_be_made(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.runtime.fail = lambda verb: RuntimeFailed("read-only") if verb == "limit_pod" else None
+        w.cluster.put(pod(resources=size()))
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        await w.cluster.until(lambda: ("FailedCreatePodContainer", "Error: read-only") in w.cluster.events)
