@@ -119,8 +119,8 @@ _CONTAINER = (
     UnsupportedField(
         "ports[].hostIP",
         "warn",
-        "a port of the host's own loopback leads to no pod",
-        lambda value: value.startswith("127.") or value == "::1",
+        "IPv6's loopback leads to no pod; use 127.0.0.1",
+        lambda value: value == "::1",
     ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
     UnsupportedField("volumeDevices", "refuse", "block devices are not passed to containers yet"),
