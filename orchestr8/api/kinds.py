@@ -15,6 +15,7 @@ from orchestr8.api import api_services, config, events
 from orchestr8.api.access import certificates, pod_certificates, rbac, reviews, trust_bundles
 from orchestr8.api.admission import policy_rules, webhooks
 from orchestr8.api.cluster import (
+    component_status,
     flow_control_rules,
     limit_range,
     metrics,
@@ -81,6 +82,7 @@ KINDS: tuple[Kind, ...] = (
     *settings.KINDS,
     *loaded_image.KINDS,
     *metrics.KINDS,
+    *component_status.KINDS,
     *limit_range.KINDS,
     *resource_quota.KINDS,
     *rbac.KINDS,

@@ -378,7 +378,7 @@ class Pod(Object, frozen=True, kw_only=True):
 
 
 class Binding(Object, frozen=True, kw_only=True):
-    """A Binding assigns a pod to a node. It is posted to the pod's binding subresource."""
+    """A Binding assigns a pod to a node. It is posted to bindings, or to the pod's binding subresource."""
 
     api_version: str = always("v1")
     kind: str = always("Binding")

@@ -262,13 +262,14 @@ def _pod_row(pod: Pod, now: dt.datetime) -> list[Cell]:
 
 
 KINDS: tuple[Kind, ...] = (
+    Kind(cls=Binding, verbs=("create",), level=2, validate=check_pod_binding),
     Kind(
         cls=Pod,
         short_names=("po",),
         categories=("all",),
         subresources=(
             STATUS,
-            Subresource(name="binding", kind="Binding", cls=Binding, verbs=("create",), validate=check_pod_binding),
+            Subresource(name="binding", kind="Binding", cls=Binding, verbs=("create",)),
             Subresource(name="eviction", kind="Eviction", group="policy", cls=Eviction, verbs=("create",)),
             Subresource(name="log", kind="Pod", verbs=("get",)),
             Subresource(name="exec", kind="PodExecOptions", verbs=("create", "get")),

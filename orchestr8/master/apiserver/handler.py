@@ -185,6 +185,10 @@ class ApiHandler:
         authorization.check(identity, _attributes(target, verb, request), self._deps.store.view())
         if target.kind.group == METRICS:
             return await computed.metrics(self._deps, target, request)
+        if target.kind.kind == "ComponentStatus":
+            return computed.components(self._deps, target, request)
+        if target.kind.kind == "Binding":
+            return await self._subresources.bind(target, request)
         if not target.kind.stored:
             tables.check_no_table_required(request)
         if target.kind.kind == "TokenReview":

@@ -111,6 +111,8 @@ GOOD: dict[str, dict[str, Any]] = {
             ],
         },
     },
+    "Binding": {"metadata": META, "target": {"name": "w1"}},
+    "ComponentStatus": {"metadata": {"name": "scheduler"}},
     "NodeMetrics": {"metadata": {"name": "w1"}},
     "PodMetrics": {"metadata": META},
     "Deployment": {

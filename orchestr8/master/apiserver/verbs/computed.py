@@ -1,10 +1,13 @@
-"""Serve the kinds that are computed when they are read, not stored: the metrics of nodes and pods."""
+"""Serve the kinds that are computed when they are read, not stored: the metrics of nodes and pods, ComponentStatus."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+import msgspec
+
 from orchestr8.api import codec
+from orchestr8.api.cluster.component_status import ComponentCondition, ComponentStatus
 from orchestr8.api.cluster.metrics import ContainerMetrics, NodeMetrics, PodMetrics
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.kinds import by_name
@@ -15,11 +18,14 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.apiserver.verbs.options import warning_headers
 from orchestr8.master.apiserver.verbs.selection import ObjectSelection, parse_selection
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.store.view import View
 
 _MEASURED_KINDS = {"NodeMetrics": by_name("Node"), "PodMetrics": by_name("Pod")}
+_COMPONENTS = ("controller-manager", "etcd-0", "scheduler")
+_DEPRECATED = "v1 ComponentStatus is deprecated in v1.19+"
 
 
 async def metrics(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
@@ -38,6 +44,19 @@ async def metrics(deps: ApiDeps, target: ResourceTarget, request: Request) -> Re
         else _pods(view, selected, usage_by_node)
     )
     return _response(deps, target, request, objects)
+
+
+def components(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
+    """Return the health of the store, the controllers and the scheduler: all work while the masters have a leader."""
+    health = (
+        ComponentCondition(type="Healthy", status="True", message="ok")
+        if deps.quorum_fn()
+        else ComponentCondition(type="Healthy", status="False", error="the masters have no quorum: orchestr8 status")
+    )
+    selected = parse_selection(target, request.query)
+    every = (ComponentStatus(metadata=ObjectMeta(name=name), conditions=(health,)) for name in _COMPONENTS)
+    response = _response(deps, target, request, [each for each in every if selected.matches(each)])
+    return msgspec.structs.replace(response, headers=warning_headers((_DEPRECATED,)))
 
 
 def _nodes(view: View, selected: ObjectSelection, usage_by_node: Mapping[str, NodeUsage]) -> Iterator[Object]:

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api import codec, selectors, validation
+from orchestr8.api import codec, kinds, selectors, validation
 from orchestr8.api import patch as patches
 from orchestr8.api.custom import kind as custom_kind
 from orchestr8.api.custom.kind import CustomKind
@@ -95,6 +95,10 @@ class SubresourceHandler:
         """Assign a pod to a node. Raises Conflict for a pod that has a node already, or is being deleted."""
         options = write_options(request.query)
         binding: Binding = codec.from_builtins("Binding", await bodies.read_object(request))
+        if not target.subresource:  # posted to bindings, where only the body names the pod
+            if not binding.metadata.name:
+                raise Invalid("metadata.name: Required value: the pod to place")
+            target = ResourceTarget(kinds.by_class(Pod), target.namespace, binding.metadata.name, "binding")
         node = binding.target.name
         if not node or binding.target.kind not in (None, "", "Node"):
             raise Invalid("target.name: Required value: the node to place the pod on")

@@ -58,6 +58,8 @@ CinderVolumeSource: 1 volumeID text, 2 fsType text, 3 readOnly flag, 4 secretRef
 ClientIPConfig: 1 timeoutSeconds integer?
 ClusterTrustBundleProjection: 1 name text?, 2 signerName text?, 3 labelSelector LabelSelector, 4 path text,
     5 optional flag?, 6 user integer?
+ComponentCondition: 1 type text, 2 status text, 3 message text, 4 error text
+ComponentStatus: 1 metadata ObjectMeta, 2 conditions *ComponentCondition
 ConfigMap: 1 metadata ObjectMeta, 2 data {text}, 3 binaryData {bytes}, 4 immutable flag?
 ConfigMapNodeConfigSource: 1 namespace text, 2 name text, 3 uid text, 4 resourceVersion text, 5 kubeletConfigKey text
 ConfigMapProjection: 1 +localObjectReference LocalObjectReference, 2 items *KeyToPath, 4 optional flag?
