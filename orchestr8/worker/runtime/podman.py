@@ -40,7 +40,6 @@ from orchestr8.worker.runtime.isolation import (
     ResourceLimits,
     are_limits_applied,
     memory_used,
-    oci_resources,
     process_limits,
 )
 from orchestr8.worker.runtime.log_folders import LogFolders
@@ -258,7 +257,7 @@ class PodmanRuntime:
         used = await trio.to_thread.run_sync(memory_used, state.pid)
         if limits.memory_bytes and used > limits.memory_bytes:
             raise RuntimeFailed(f"the container uses {used} bytes of memory, more than the new limit")
-        await self._client.call("POST", f"/containers/{container_id}/update", body=oci_resources(limits))
+        await self._client.call("POST", f"/containers/{container_id}/update", body=translate.update_body(limits))
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         await self._pod_groups.limit(pod_uid, limits)

@@ -26,7 +26,7 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
     SandboxSpec,
 )
-from orchestr8.worker.runtime.isolation import ProcessLimits, oci_resources, security_body
+from orchestr8.worker.runtime.isolation import ProcessLimits, ResourceLimits, oci_resources, security_body
 
 _EXIT_CODE_SIGKILL = 137
 _USERS = 65_536
@@ -130,6 +130,14 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "stop_signal": int(signal.Signals[spec.stop_signal]) if spec.stop_signal else 0,
     }
     return body | security_body(spec.security) | {key: value for key, value in optional.items() if value}
+
+
+def update_body(limits: ResourceLimits) -> dict[str, Any]:
+    """Return the body that changes a container's limits.
+
+    Podman 5.4 builds the health check anew in each update, and refuses the one that is turned off unless told so again.
+    """
+    return {**oci_resources(limits), "no_healthcheck": True}
 
 
 def in_group(parent: str) -> dict[str, Any]:
