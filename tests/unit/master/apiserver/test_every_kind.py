@@ -169,6 +169,7 @@ async def test_objects_are_made_found_watched_changed_and_removed(api: Api, kind
 
 CONDITIONS = {"conditions": [{"type": "Told", "status": "True", "reason": "Test", "message": "by a test"}]}
 BALANCED = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1"}]}}
+BALANCED_BY_VIP = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1", "ipMode": "VIP"}]}}
 
 
 @pytest.mark.parametrize(
@@ -212,7 +213,7 @@ BALANCED = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1"}]}}
             {"hard": {"pods": "5"}},
             marks=conformance("ResourceQuota, apply changes to a ResourceQuota status"),
         ),
-        param("Service", BALANCED, marks=conformance("Service, complete ServiceStatus lifecycle")),
+        param("Service", BALANCED_BY_VIP, marks=conformance("Service, complete ServiceStatus lifecycle")),
         param("StatefulSet", CONDITIONS, marks=conformance("StatefulSet, status sub-resource")),
         param("ValidatingAdmissionPolicy", CONDITIONS, marks=conformance("ValidatingAdmissionPolicy API")),
         param("FlowSchema", CONDITIONS, marks=conformance("Priority and Fairness FlowSchema API")),
