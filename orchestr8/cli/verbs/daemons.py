@@ -6,14 +6,15 @@ Flags become settings here. What a role does stands in master/main.py, worker/ma
 from __future__ import annotations
 
 import functools
+import gc
 import json
 import os
 import select
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Callable
-from contextlib import closing
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -73,7 +74,9 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
     with reporting_errors(of_api=False):
         from orchestr8 import config
         from orchestr8.cli.host.installation import prepare_for_up
-        from orchestr8.up import run_up
+
+        with _loading_role():
+            from orchestr8.up import run_up
 
         host = name or host_name()
         prepare_for_up(host, data_dir)
@@ -157,9 +160,8 @@ def master(ctx: click.Context, /, **options: Any) -> None:
             config.load_master, options["config"], flags=_flags("master", options, name=options["name"])
         )
         settings = load()
-        from orchestr8.master.main import (
-            run_master,
-        )  # imported after the settings, so that a mistake in them is reported at once
+        with _loading_role():  # after the settings, so that a mistake in them is reported at once
+            from orchestr8.master.main import run_master
 
         async def role(lifetime: Lifetime) -> None:
             (Path(settings.master.data_dir) / config.UP_FILE).unlink(
@@ -197,12 +199,29 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
             config.load_worker, options["config"], flags=_flags("worker", options, name=options["name"])
         )
         settings = load()
-        from orchestr8.worker.main import run_worker
+        with _loading_role():
+            from orchestr8.worker.main import run_worker
 
         async def role(lifetime: Lifetime) -> None:
             await run_worker(settings, lifetime)
 
         _run(role, load, settings.worker.stop_grace_seconds, role="worker", node=settings.worker.name)
+
+
+@contextmanager
+def _loading_role() -> Iterator[None]:
+    """Import a role's code out of the garbage collector's sight: it stays for good, and to walk it is a tenth of the
+    start.
+
+    structlog and podman load rich wherever it is installed. No role uses it, and it would take 4 MB.
+    """
+    sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def _run(
