@@ -211,11 +211,7 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
 @contextmanager
 def _loading_role() -> Iterator[None]:
     """Import a role's code out of the garbage collector's sight: it stays for good, and to walk it is a tenth of the
-    start.
-
-    structlog and podman load rich wherever it is installed. No role uses it, and it would take 4 MB.
-    """
-    sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
+    start."""
     gc.disable()
     try:
         yield

@@ -1,5 +1,6 @@
 """Test that what a person waits for starts at once: `orchestr8 get` loads nothing of the daemons."""
 
+import importlib.util
 import json
 import subprocess
 import sys
@@ -50,6 +51,16 @@ def test_get_loads_nothing_of_the_daemons(cli, api):
 
 def test_help_loads_nothing_of_the_daemons():
     assert loaded("--help") == []
+
+
+def test_a_role_starts_without_rich_although_it_is_installed():
+    program = (
+        "import sys; from orchestr8.cli import main\n"
+        "def role(): import orchestr8.logs, podman; print(sorted(m for m in sys.modules if 'rich.' in m), flush=True)\n"
+        "main._code = lambda: role() or 0; main.run()"
+    )
+    assert importlib.util.find_spec("rich")
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
 
 
 def test_a_process_ends_with_its_code_and_all_its_output(cli, api):
