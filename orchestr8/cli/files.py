@@ -6,9 +6,8 @@ import re
 import sys
 import unicodedata
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import click
 
@@ -32,8 +31,7 @@ _QUOTED = {
 _BYTES = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class PlacedManifest:
+class PlacedManifest(NamedTuple):
     """Hold one object of a file and where it belongs. ``namespace`` is "" for a kind that has none."""
 
     manifest: Manifest

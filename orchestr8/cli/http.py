@@ -12,8 +12,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from orchestr8 import __version__
@@ -34,8 +33,7 @@ JSON_PATCH = "application/json-patch+json"
 APPLY = "application/apply-patch+yaml"
 
 
-@dataclass(frozen=True, slots=True)
-class ApiResponse:
+class ApiResponse(NamedTuple):
     """Hold a successful answer with its whole body."""
 
     code: int
@@ -46,8 +44,7 @@ class ApiResponse:
         return json.loads(self.body)
 
 
-@dataclass(frozen=True, slots=True)
-class StaleAnswer:
+class StaleAnswer(NamedTuple):
     """Describe an answer from a master's own copy. ``age_seconds`` is None when nobody knows how old the copy is."""
 
     answered_by: str

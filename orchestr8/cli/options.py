@@ -6,9 +6,8 @@ users write them: ``-o=json``, ``--wait=false``, ``--all-namespaces=true``.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 import click
 from click.core import ParameterSource
@@ -118,15 +117,14 @@ def _next(words: Iterator[str]) -> Iterator[str]:
         return
 
 
-@dataclass(frozen=True, slots=True)
-class KeyValueChanges:
+class KeyValueChanges(NamedTuple):
     """Hold the objects and changes of one command.
 
     ``removed`` are the names that were written with a ``-`` behind them.
     """
 
     objects: tuple[str, ...] = ()
-    assigned: dict[str, str] = field(default_factory=dict)
+    assigned: Mapping[str, str] = {}
     removed: tuple[str, ...] = ()
 
 

@@ -22,7 +22,7 @@ _GAP = "   "
 _LEAST_WIDTH = 3
 _GOOD = {"Running", "Ready", "Active", "Completed", "Succeeded", "True", "Bound"}
 _WAITING = {"Pending", "ContainerCreating", "Terminating", "PodInitializing", "SchedulingDisabled", "Unknown"}
-_ESCAPED = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")  # JSON itself escapes what is below U+0020
+_ESCAPED = r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]"  # JSON itself escapes what is below U+0020
 _BAD = ("Error", "BackOff", "NotReady", "Failed", "Invalid", "OOMKilled", "Evicted", "Lost")
 _DIFFERENCE_COLOURS = {"+": "green", "-": "red", "@": "cyan"}
 _UNITS = (("day", 86_400), ("hour", 3600), ("minute", 60), ("second", 1))
@@ -86,7 +86,7 @@ def table_rows(table: dict[str, Any], *, wide: bool, with_namespace: bool) -> tu
 
 def show_json(document: Any) -> None:
     text = json.dumps(document, indent=4, sort_keys=True, ensure_ascii=False)
-    click.echo(_ESCAPED.sub(lambda match: f"\\u{ord(match[0]):04x}", text))
+    click.echo(re.sub(_ESCAPED, lambda match: f"\\u{ord(match[0]):04x}", text))
 
 
 def show_yaml(document: Any) -> None:

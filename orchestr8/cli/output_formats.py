@@ -9,9 +9,8 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -29,8 +28,7 @@ Document = dict[str, Any]
 Part = tuple[bool, str]  # (whether it is plain text, the text or the expression between the braces)
 
 
-@dataclass(frozen=True, slots=True)
-class OutputFormat:
+class OutputFormat(NamedTuple):
     """Hold the value of ``-o``. ``name`` is "" for tables; ``template`` belongs to jsonpath and custom-columns.
 
     ``with_managers`` keeps metadata.managedFields in JSON and YAML.

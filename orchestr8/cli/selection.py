@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
@@ -16,8 +15,7 @@ from orchestr8.errors import BadRequest
 Document = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class SelectionOptions:
+class SelectionOptions(NamedTuple):
     """Hold the options that select objects."""
 
     sources: tuple[str, ...] = ()

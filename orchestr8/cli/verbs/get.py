@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from typing import Any, TypeVar
 
 import click
@@ -89,7 +88,7 @@ class ListQuery:
     """Hold the options that say what to list and how to show it."""
 
     def __init__(self, cluster: Cluster, output_format: OutputFormat, options: dict[str, Any]) -> None:
-        self.output_format = replace(output_format, with_managers=bool(options["with_managers"]))
+        self.output_format = output_format._replace(with_managers=bool(options["with_managers"]))
         self.all_namespaces = bool(options["all_namespaces"])
         self._namespace = None if self.all_namespaces else cluster.namespace
         self.label_columns = [label for labels in options["label_columns"] for label in labels.split(",")]
