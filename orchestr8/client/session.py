@@ -1,7 +1,7 @@
 """Read, write and watch typed objects of a cluster, under asyncio or trio (anyio).
 
 Objects are those of ``orchestr8.api``; errors are those of ``orchestr8.errors``. Deadlines are the caller's cancel
-scopes. A master that cannot be reached is passed over for the next. A write that may have been carried out is not
+scopes. A master that cannot be reached is passed over for another. A write that may have been carried out is not
 repeated but raises OutcomeUnknown.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import builtins
 import json
+import random
 from collections import deque
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -51,7 +52,8 @@ class Client:
     def __init__(self, access: Access) -> None:
         self._access = access
         self._ssl = ssl_context(access)
-        self._servers = list(access.servers)
+        others = access.servers[1:]  # in any order, so that the clients of a lost master do not all go to the same one
+        self._servers = [*access.servers[:1], *random.sample(others, len(others))]
         self._kept: Connection | None = None
         self._turn = anyio.Lock()
 

@@ -1,4 +1,5 @@
 import json
+import re
 import select
 
 import anyio
@@ -7,7 +8,7 @@ from anyio.abc import SocketAttribute
 
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodSpec
-from orchestr8.client.access import load
+from orchestr8.client.access import Access, load
 from orchestr8.client.connection import Connection
 from orchestr8.client.session import open_client
 from orchestr8.errors import Conflict, Expired, NotFound, OutcomeUnknown, Unavailable
@@ -143,3 +144,14 @@ async def test_who_asks_goes_by_a_token_or_by_headers():
     for who in ((Stream(), "m1", "secret"), (Stream(), "m1", None, [("Authorization", "Bearer secret")])):
         assert await Connection(*who).ask("GET", "/", None, "") == (200, b"{}")
         assert b"Authorization: Bearer secret\r\n" in who[0].got
+
+
+async def test_the_clients_of_a_lost_master_spread_over_the_others() -> None:
+    nobody = Access(tuple(f"https://127.0.0.{number}:1" for number in (1, 2, 3)), verify=False)
+    orders = set()
+    for _ in range(50):
+        async with open_client(nobody) as client:
+            with pytest.raises(Unavailable) as refused:
+                await client.list(Pod)
+        orders.add("".join(re.findall(r"https://127\.0\.0\.(\d)", refused.value.message)))
+    assert orders == {"123", "132"}
