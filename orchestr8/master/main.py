@@ -82,6 +82,7 @@ from orchestr8.rpc.service import RpcService
 from orchestr8.supervise import Lifetime
 from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import MASTER
+from orchestr8.wakeup import next_tick
 
 _QUORUM_PATIENCE_SECONDS = 10.0  # how long readiness waits for the others; a first master must not wait for ever
 _STATUS_LINE_SECONDS = 5.0
@@ -327,7 +328,7 @@ async def _tell_readiness(store: ReplicatedStore, lifetime: Lifetime) -> None:
     line = status.one_line(store.status(), store.view())
     lifetime.ready(line)
     while True:
-        await trio.sleep(_STATUS_LINE_SECONDS)
+        await trio.sleep_until(next_tick(_STATUS_LINE_SECONDS))
         new_line = status.one_line(store.status(), store.view())
         if new_line != line:
             line = new_line

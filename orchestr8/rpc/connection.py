@@ -24,6 +24,7 @@ from orchestr8.rpc.protocol import RpcProtocol
 from orchestr8.rpc.service import Handlers, RpcPeer, RpcService
 from orchestr8.rpc.streams import Stream
 from orchestr8.rpc.tls import TlsStream
+from orchestr8.wakeup import next_tick
 
 _READ_BYTES = 64 * limits.KIB
 _PARTING_SECONDS = 1.0  # for the last frame to a peer that broke the protocol
@@ -153,7 +154,7 @@ class RpcConnection:
 
     async def _keep_alive(self) -> None:
         while True:
-            await trio.sleep(limits.RPC_KEEPALIVE_SECONDS)
+            await trio.sleep_until(next_tick(limits.RPC_KEEPALIVE_SECONDS))
             try:
                 self._protocol.tick()
             except RemoteProtocolError as error:

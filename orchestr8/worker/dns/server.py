@@ -19,6 +19,7 @@ from orchestr8 import limits
 from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.logs import get_logger
 from orchestr8.supervise import KeptSockets
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.dns.base import ADDRESS, PORT, DnsData
 from orchestr8.worker.dns.forward import receive
 from orchestr8.worker.dns.resolver import PendingQuery, Resolver
@@ -77,7 +78,7 @@ class DnsServer:
         while True:
             self._resolv_conf = await resolv_conf()
             self._use()
-            await trio.sleep(_RESOLV_CONF_SECONDS)
+            await trio.sleep_until(next_tick(_RESOLV_CONF_SECONDS))
 
     async def _serve(self) -> None:
         with await self._bound(socket.SOCK_DGRAM) as udp, await self._bound(socket.SOCK_STREAM) as tcp:

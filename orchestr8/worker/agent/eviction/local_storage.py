@@ -14,6 +14,7 @@ import trio
 from orchestr8.api import quantity
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.logs import get_logger
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.pods.observed import EVICTED, ObservedPod
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -55,7 +56,7 @@ class LocalStorageEviction:
     async def run(self, tasks: Mapping[str, PodTask]) -> None:
         """Look at the pods that have a limit, for ever. ``tasks``: uid -> task of each pod here."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep_until(next_tick(LOOK_SECONDS))
             for uid, task in list(tasks.items()):
                 if not is_limited(task.pod) or not task.observed.running():
                     continue

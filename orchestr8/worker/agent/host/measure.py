@@ -10,7 +10,7 @@ import os
 from pathlib import Path
 
 from orchestr8.worker.agent.host.base import FileSystem, HostMeasurement
-from orchestr8.worker.cgroups import ControlGroup
+from orchestr8.worker.cgroups import ControlGroup, kernel_text
 
 _HUGE_PAGES = Path("/sys/kernel/mm/hugepages")
 
@@ -68,21 +68,20 @@ def file_system(folder: Path) -> FileSystem:
 
 
 def _meminfo() -> dict[str, int]:
-    lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
+    lines = (line.split() for line in kernel_text("/proc/meminfo").splitlines())
     return {line[0].rstrip(":"): int(line[1]) * 1024 for line in lines}
 
 
 def _processes() -> int:
-    return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
+    return int(kernel_text("/proc/loadavg").split()[3].partition("/")[2])
 
 
 def _processes_allowed() -> int:
-    kernel = Path("/proc/sys/kernel")
-    return min(int((kernel / "pid_max").read_text()), int((kernel / "threads-max").read_text()))
+    return min(int(kernel_text(f"/proc/sys/kernel/{name}")) for name in ("pid_max", "threads-max"))
 
 
 def _cpu_nanoseconds() -> int:
     """Return the time of all processors: user, nice, system, irq, softirq and stolen time, proc_stat(5)."""
-    values = [int(text) for text in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9]]
+    values = [int(text) for text in kernel_text("/proc/stat").split("\n", 1)[0].split()[1:9]]
     ticks = sum(values) - values[3] - values[4]
     return ticks * (1_000_000_000 // os.sysconf("SC_CLK_TCK"))

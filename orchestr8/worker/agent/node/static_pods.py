@@ -25,7 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -69,7 +69,7 @@ class StaticPods:
     async def follow(self, use: Callable[[Mapping[str, Pod]], None]) -> None:
         """Call ``use`` with the static pods whenever their files have changed, for ever."""
         while self._context.settings.static_pod_dir:
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep_until(next_tick(_LOOK_SECONDS))
             if (pods := await self.read()) is not None:
                 use(pods)
 

@@ -23,6 +23,7 @@ from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki.bearer_tokens import named_key_id
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.volumes.plan import VolumePending
 
@@ -115,7 +116,7 @@ class ServiceAccountTokens:
             for uid in due if self._connection() is not None else ():
                 if uid in tasks:
                     tasks[uid].configuration_changed()
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep_until(next_tick(_LOOK_SECONDS))
 
     async def _token(self, pod: Pod, request: PodTokenRequest) -> bytes:
         key = (pod.metadata.uid, request)
