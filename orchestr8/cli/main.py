@@ -187,8 +187,6 @@ def run() -> NoReturn:
 
     The process ends at once, because taking the interpreter apart is a sixth of the time of `orchestr8 get`.
     """
-    # structlog and podman load rich wherever it is installed. Nothing here uses it, and it takes megabytes.
-    sys.modules["rich"] = None  # type: ignore[assignment]
     code = _code()
     sys.stderr.flush()
     os._exit(code)

@@ -1,6 +1,5 @@
 """Test that what a person waits for starts at once: `orchestr8 get` loads nothing of the daemons."""
 
-import importlib.util
 import json
 import subprocess
 import sys
@@ -53,14 +52,12 @@ def test_help_loads_nothing_of_the_daemons():
     assert loaded("--help") == []
 
 
-def test_a_role_starts_without_rich_although_it_is_installed():
-    program = (
-        "import sys; from orchestr8.cli import main\n"
-        "def role(): import orchestr8.logs, podman; print(sorted(m for m in sys.modules if 'rich.' in m), flush=True)\n"
-        "main._code = lambda: role() or 0; main.run()"
-    )
-    assert importlib.util.find_spec("rich")
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+def test_the_program_keeps_its_libraries_from_loading_rich():
+    def loads_rich(first):
+        program = f"import {first}, structlog, sys; print('rich.console' in sys.modules)"
+        return subprocess.check_output([sys.executable, "-c", program], text=True).strip()
+
+    assert (loads_rich("orchestr8"), loads_rich("orchestr8.__main__")) == ("True", "False")
 
 
 def test_a_process_ends_with_its_code_and_all_its_output(cli, api):
