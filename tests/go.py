@@ -1,4 +1,4 @@
 """Hold the environment in which tests run programs that are written in Go."""
 
-# kubectl and Podman are started thousands of times, and by Go's default spend half of each start collecting garbage.
+# kubectl and Podman are started thousands of times, and by default spend a tenth of each start collecting garbage.
 QUICK_START = {"GOGC": "400"}
