@@ -27,6 +27,7 @@ _HIDDEN = (
     *("/etc/orchestr8", "/root/.kube", "/var/lib/orchestr8", "/var/log/pods", "/var/log/containers"),
     "/etc/containers/registries.conf.d/90-orchestr8.conf",
     *(f"/etc/systemd/system/orchestr8-{role}.service" for role in ("master", "worker")),
+    "/var/lib/dpkg/info",  # or `podman info` would search all its lists ten times at each start of a worker
 )
 _BASE_ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
