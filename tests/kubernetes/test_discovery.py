@@ -4,19 +4,26 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.cluster.api import until
 from tests.kubernetes.yardstick import Answer, Yardstick
 from tests.unit.master.apiserver.samples import PODS, pod
+
+API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
+# Without the groups that other tests define on the shared server.
+BUILT_IN = "labelSelector=kube-aggregator.kubernetes.io/automanaged%3Donstart"
 
 
 def resources(answer: Answer) -> dict[str, dict[str, Any]]:
     return {each["name"]: each for each in answer.value.get("resources", ())}
 
 
+def built_in(both: Yardstick) -> list[dict[str, Any]]:
+    return [each["spec"] for each in both.kubernetes.ask("GET", f"{API_SERVICES}?{BUILT_IN}").value["items"]]
+
+
 async def test_every_stable_resource_is_served(both: Yardstick) -> None:
-    groups = both.kubernetes.ask("GET", "/apis").value["groups"]
-    own = (group for group in groups if "." not in group["name"] or group["name"].endswith(".k8s.io"))
-    paths = ["/api/v1", *(f"/apis/{version['groupVersion']}" for group in own for version in group["versions"])]
-    assert len(paths) > 20
+    specs = until("it has registered its groups", lambda: built_in(both), holds=lambda specs: len(specs) > 20)
+    paths = [f"/apis/{each['group']}/{each['version']}" if each.get("group") else "/api/v1" for each in specs]
     missing = []
     for path in paths:
         theirs, ours = map(resources, await both.ask("GET", path))
@@ -29,7 +36,7 @@ async def test_every_stable_resource_is_served(both: Yardstick) -> None:
 
 
 async def test_a_scheduler_may_post_to_bindings(both: Yardstick) -> None:
-    await both.ask("POST", PODS, pod("placed"))
+    await both.ask("POST", PODS, pod("placed", schedulerName="own"))
     binding = {"metadata": {"name": "placed"}, "target": {"kind": "Node", "name": "w1"}}
     for status in (201, 409):
         answers = await both.ask("POST", "/api/v1/namespaces/default/bindings", binding)
@@ -39,8 +46,7 @@ async def test_a_scheduler_may_post_to_bindings(both: Yardstick) -> None:
 
 
 async def test_the_store_reports_its_health_as_a_component(both: Yardstick) -> None:
-    theirs, ours = await both.ask("GET", "/api/v1/componentstatuses?fieldSelector=metadata.name%3Detcd-0")
+    theirs, ours = await both.ask("GET", "/api/v1/componentstatuses/etcd-0")
     assert ours.warnings == theirs.warnings
-    assert [each["conditions"] for each in ours.value["items"]] == [
-        [{"type": "Healthy", "status": "True", "message": "ok"}]
-    ]
+    assert ours.value["conditions"] == [{"type": "Healthy", "status": "True", "message": "ok"}]
+    assert len((await both.api.made("GET", "/api/v1/componentstatuses"))["items"]) == 3

@@ -76,3 +76,10 @@ async def test_a_pod_that_was_stored_with_fewer_requests_can_be_labelled() -> No
     api.store.put(codec.from_builtins("Pod", made | {"spec": made["spec"] | {"resources": whole}}))
     labelled = await api.made("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
     assert labelled["spec"]["resources"] == whole
+
+
+async def test_a_negative_grace_period_is_one_second(both: Yardstick) -> None:
+    await both.ask("POST", PODS, pod("hurried", nodeName="w1"))
+    answers = await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=-1")
+    await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=0")
+    assert [each.value["metadata"]["deletionGracePeriodSeconds"] for each in answers] == [1, 1]

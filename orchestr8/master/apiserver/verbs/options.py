@@ -101,7 +101,7 @@ async def delete_options(request: Request) -> tuple[DeleteOptions, bool]:
     )
     merged = DeleteOptions(
         grace_period_seconds=(
-            query.number("gracePeriodSeconds") if options.grace_period_seconds is None else options.grace_period_seconds
+            _grace_seconds(query) if options.grace_period_seconds is None else options.grace_period_seconds
         ),
         propagation_policy=options.propagation_policy or policy,
         orphan_dependents=orphan if options.orphan_dependents is None else options.orphan_dependents,
@@ -132,6 +132,12 @@ def warning_headers(warnings: Iterable[str]) -> Headers:
         escaped = text.replace("\\", "\\\\").replace('"', '\\"')
         headers.append(("warning", f'299 - "{escaped}"'))
     return tuple(headers)
+
+
+def _grace_seconds(query: Query) -> int | None:
+    """Parse the grace period, which alone among the numbers of a query may be negative."""
+    text = query.text("gracePeriodSeconds")
+    return int(text) if re.fullmatch("-[0-9]{1,18}", text) else query.number("gracePeriodSeconds")
 
 
 def _dry_run(values: tuple[str, ...]) -> bool:
