@@ -5,9 +5,11 @@ The warnings about a pod or a template are in field_warnings.py. Source: the ans
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from ipaddress import ip_interface
 
+from orchestr8.api import syntax
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.config import Secret
 from orchestr8.api.custom.definition import CustomResourceDefinition
@@ -28,6 +30,7 @@ from orchestr8.api.workloads.stateful import StatefulSet
 
 _OLD_HINTS = "service.kubernetes.io/topology-aware-hints"
 _LABEL_CHARS = 63
+_FOUR_NUMBERS = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9}){3}")
 
 
 def object_warnings(obj: Object, *, is_new: bool) -> Iterator[str]:
@@ -111,6 +114,13 @@ def _service_warnings(service: Service) -> Iterator[str]:
         ):
             if is_set:
                 yield f"spec.{field} is ignored for headless services"
+    if _FOUR_NUMBERS.fullmatch(written := spec.load_balancer_ip or ""):
+        plain = ".".join(str(int(part)) for part in written.split("."))
+        if plain != written and not syntax.address(plain):
+            yield (
+                f'spec.loadBalancerIP: non-standard IP address "{written}" will be considered invalid in a future'
+                f' Kubernetes release: use "{plain}"'
+            )
     if spec.external_name and spec.type != "ExternalName":
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
 

@@ -32,6 +32,7 @@ HARMLESS = (
     ("LimitRange", "spec.limits", [{"type": "Container", "min": {"cpu": "-1"}}]),
     ("Pod", "spec.securityContext", {"seccompProfile": {"type": "Localhost", "localhostProfile": ""}}),
     ("Pod", "spec.resources", {"limits": {"memory": "1Gi"}}),
+    ("Service", "spec.loadBalancerIP", "010.1.2.3"),
     ("CSIStorageCapacity", "maximumVolumeSize", "-1"),
 )
 
