@@ -2,7 +2,7 @@
 
 Plain calls go through podman's own client in threads, a few at once, each with the caller's deadline. Calls that stream
 or must be cancelled speak HTTP in client.py. podman_containers.py finds out the state of each container, logs.py reads
-the logs from their files, and podman_leftovers.py removes what an interrupted Podman has left. No call ever names a
+the logs from their files, and podman_repair.py removes what an interrupted Podman has left. No call ever names a
 container that is not ours.
 """
 
@@ -47,7 +47,7 @@ from orchestr8.worker.runtime.logs import read_log, rotate_log
 from orchestr8.worker.runtime.pod_groups import PodGroups
 from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
-from orchestr8.worker.runtime.podman_leftovers import PodmanLeftovers
+from orchestr8.worker.runtime.podman_repair import PodmanRepair
 from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
@@ -94,7 +94,7 @@ class PodmanRuntime:
         self._client = PodmanClient(socket_path)
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._report_end)
-        self._leftovers = PodmanLeftovers(self._client)
+        self._repair = PodmanRepair(self._client)
         self.stats = PodmanStats(self._client, self._containers)
         self._containers_with_commands: set[str] = set()  # containers in which we have run a command
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
@@ -142,7 +142,7 @@ class PodmanRuntime:
     async def list_sandboxes(self) -> list[Sandbox]:
         """Choose our sandboxes by label from one unfiltered list: if Podman misread a filter, the list would be
         empty."""
-        await self._leftovers.remove_suspected()
+        await self._repair.remove_suspected()
         known_before = set(self._containers.pods)
         listed = (await self._client.call("GET", "/containers/json", {"all": "true"})).json()
         ours = [item for item in listed if translate.is_ours(item)]
@@ -152,7 +152,7 @@ class PodmanRuntime:
             try:
                 states[item["Id"]] = self._containers.unchanged(item) or await self.inspect_container(item["Id"])
             except ContainerNotFound:
-                await self._leftovers.remove_unreadable(item)
+                await self._repair.remove_unreadable(item)
         for gone in known_before - {item["Id"] for item in ours}:
             self._forget(gone)  # somebody else removed it
         if known_before != set(self._containers.pods) or not known_before:
@@ -162,14 +162,14 @@ class PodmanRuntime:
     async def create_sandbox(self, spec: SandboxSpec) -> Sandbox:
         await self.prepare()
         body = translate.sandbox_body(spec, INFRA_IMAGE, self._version)
-        with self._leftovers.creating(spec.pod_uid):
+        with self._repair.creating(spec.pod_uid):
             made = await self._client.call("POST", "/pods/create", body=body)
         return await self._start_infra(str(made.json()["Id"]), body["labels"])
 
     async def start_sandbox(self, sandbox_id: str) -> Sandbox:
         """Start only the first process. The agent starts the containers."""
         pod = (await self._client.call("GET", f"/pods/{sandbox_id}/json")).json()
-        with self._leftovers.suspected_on_failure():
+        with self._repair.suspected_on_failure():
             if not pod.get("InfraContainerID"):
                 raise RuntimeFailed(f"podman has lost the first process of sandbox {sandbox_id[:12]}")
         started = await self._start_infra(sandbox_id, pod.get("Labels") or {})
@@ -197,7 +197,7 @@ class PodmanRuntime:
             except ContainerNotFound:
                 body = translate.image_volume_body(sandbox, volume, image)
                 try:
-                    with self._leftovers.creating(sandbox.pod_uid):
+                    with self._repair.creating(sandbox.pod_uid):
                         await self._client.call("POST", "/containers/create", body=body)
                     mounted = await self._client.call("POST", path)
                 except ContainerNotFound as error:
@@ -229,7 +229,7 @@ class PodmanRuntime:
         if spec.in_pod_group:
             body |= translate.in_group(await self._pod_groups.parent(sandbox.pod_uid))
         try:
-            with self._leftovers.creating(sandbox.pod_uid):
+            with self._repair.creating(sandbox.pod_uid):
                 made = await self._client.call("POST", "/containers/create", body=body)
         except ContainerNotFound as error:
             raise RuntimeFailed(error.message) from error
@@ -349,7 +349,7 @@ class PodmanRuntime:
         It then counts that container as ended and removes it when asked again. For a sandbox, it first does so for the
         containers and then for the first process.
         """
-        with self._leftovers.suspected_on_failure():
+        with self._repair.suspected_on_failure():
             for _ in range(_REMOVE_TRIES - 1):
                 try:
                     await self._client.call("DELETE", path, query)

@@ -30,7 +30,7 @@ _OUR_NAME = re.compile(r"o8-([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f
 _AT_ONCE = {"force": "true", "timeout": "0"}
 
 
-class PodmanLeftovers:
+class PodmanRepair:
     """Find and remove the leftovers of our pods. What cannot be removed is tried again with the next listing."""
 
     def __init__(self, client: PodmanClient) -> None:
