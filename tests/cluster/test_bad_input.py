@@ -139,10 +139,20 @@ def test_a_node_cannot_act_as_a_master_or_as_another_node(cluster: Cluster, stra
 
 def test_what_is_not_tls_is_told_and_closed(cluster: Cluster, stranger: Stranger) -> None:
     request = b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n"
-    assert b"this port speaks HTTPS only" in stranger.say_plainly(API_PORT, request)
-    assert WELCOME not in stranger.say_plainly(RPC_PORT, request)
-    logged(cluster, stranger.master, "TLS handshake failed", "HTTP_REQUEST")
-    logged(cluster, stranger.master, "handshake refused", "HTTP_REQUEST")
+    log = cluster.lab.folder / f"{stranger.master.name}-master.log"
+
+    def told() -> str:
+        assert b"this port speaks HTTPS only" in stranger.say_plainly(API_PORT, request)
+        assert WELCOME not in stranger.say_plainly(RPC_PORT, request)
+        return "\n".join(line for line in log.read_text().splitlines() if "HTTP_REQUEST" in line)
+
+    until(
+        "both are in the log, if only in the next minute: browsers of other tests may have used up this one's lines",
+        told,
+        holds=lambda lines: "TLS handshake failed" in lines and "handshake refused" in lines,
+        seconds=70,
+        step=0.5,
+    )
 
 
 # -- joining --------------------------------------------------------------------------------------------------------
