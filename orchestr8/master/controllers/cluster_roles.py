@@ -1,4 +1,10 @@
-""""""
+"""Restore the default roles and bindings, and compute aggregated roles.
+
+A missing default is created; one that lacks rules, subjects or labels gets them back, and keeps whatever else it was
+given. The annotation ``rbac.authorization.kubernetes.io/autoupdate: "false"`` leaves it to its owner.
+
+Source: Kubernetes, "Using RBAC Authorization" (auto-reconciliation, aggregated ClusterRoles).
+"""
 
 from __future__ import annotations
 

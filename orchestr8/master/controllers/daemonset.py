@@ -1,4 +1,12 @@
-""""""
+"""Decide the next safe step of a DaemonSet: on which nodes to create, end or replace its pod now. Pure.
+
+A node has one pod, and its next one is created when the object of the last is gone; only an update with maxSurge has
+two there for a while. An update takes an available pod away, or doubles one, on no more nodes at once than its bounds
+say; nodes that shall have none, such as silent ones, do not count. A pod that is not available and has an outdated
+template is replaced at once: it may never become available.
+
+Source: Kubernetes, "DaemonSet", "Perform a Rolling Update on a DaemonSet".
+"""
 
 from __future__ import annotations
 

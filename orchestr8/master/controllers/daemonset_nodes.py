@@ -1,4 +1,11 @@
-""""""
+"""Choose the nodes that shall have a pod of a DaemonSet, and pin each pod to its node. Pure.
+
+The scheduler places these pods like any other; a required affinity to the node's name leaves it one choice. They
+tolerate the taints by which a node's condition keeps other pods away, so they stay when the node is silent, full or
+cordoned.
+
+Source: Kubernetes, "DaemonSet" (how daemon pods are scheduled, taints and tolerations).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-""""""
+"""Create the claims of pods' generic ephemeral volumes: made for one pod, owned by it, and deleted with it.
+
+Source: Kubernetes, "Ephemeral Volumes" (the claim is named after the pod and the volume; one of that name that belongs
+to somebody else is left alone, and the pod waits).
+"""
 
 from __future__ import annotations
 

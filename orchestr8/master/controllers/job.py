@@ -1,4 +1,8 @@
-""""""
+"""Decide the next step of a Job: count what has finished, then end it, suspend it, or create the pods that it lacks.
+
+One look does one of these, on counts that are stored already: so nothing is decided twice, and a new leader goes on
+where the last one stopped. Pure. Source: Kubernetes, "Jobs" (Parallel execution, Suspending a Job, Elastic Jobs).
+"""
 
 from __future__ import annotations
 

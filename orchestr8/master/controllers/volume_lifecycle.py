@@ -1,4 +1,7 @@
-""""""
+"""Protect claims and volumes that are in use, and reclaim a volume when its claim has gone. Pure.
+
+Source: Kubernetes, "Persistent Volumes" (storage object in use protection, reclaiming).
+"""
 
 from __future__ import annotations
 
