@@ -19,6 +19,7 @@ from orchestr8.api import canonical, codec
 from orchestr8.api.meta import LabelSelector, ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.pods.pod import Pod, PodTemplateSpec
 from orchestr8.api.well_known import (
+    CHANGE_CAUSE,
     DEPLOYMENT_REVISION,
     DESIRED_REPLICAS,
     MAX_REPLICAS,
@@ -216,7 +217,11 @@ def _new(
     labels = {**workload.spec.template.metadata.labels, REVISION_LABEL: suffix}
     created = ControllerRevision(
         metadata=ObjectMeta(
-            name=name, namespace=meta.namespace, labels=labels, owner_references=(owner_reference(workload),)
+            name=name,
+            namespace=meta.namespace,
+            labels=labels,
+            annotations={key: text for key, text in meta.annotations.items() if key == CHANGE_CAUSE},
+            owner_references=(owner_reference(workload),),
         ),
         data=data,
         revision=number,

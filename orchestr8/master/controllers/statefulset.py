@@ -1,4 +1,12 @@
-""""""
+"""Decide the next safe step of a StatefulSet: which of its numbered pods to create, end or replace now. Pure.
+
+Ordered sets act on one pod at a time: pods start from the lowest number, each when those below it are available, and
+end from the highest. An update goes from the highest number down to the partition and never takes more than
+maxUnavailable. A pod that runs and is not ready may be catching up with the others, so an ordered set waits for it. It
+does not wait for a pod that cannot start, or whose template may be at fault: that could take for ever.
+
+Source: Kubernetes, "StatefulSets" (deployment and scaling guarantees, update strategies).
+"""
 
 from __future__ import annotations
 
@@ -115,8 +123,12 @@ class _Step:
         """End surplus pods, the highest number first; return whether none is left."""
         surplus = sorted((number for number in self.pods if number not in self._wanted), reverse=True)
         for number in surplus:
-            if self.pods[number].metadata.deletion_timestamp is None:
-                self._remove(self.pods[number])
+            pod = self.pods[number]
+            # Of several that are not ready the lowest is to recover first.
+            if self._is_awaited(pod) and not all(self._is_available(self.pods[each]) for each in surplus[1:]):
+                break
+            if pod.metadata.deletion_timestamp is None:
+                self._remove(pod)
             if self._ordered:
                 break
         return not (surplus and self._ordered)
@@ -162,7 +174,23 @@ class _Step:
         )
 
     def _is_stuck(self, number: int, pod: Pod) -> bool:
-        return self._strategy_type == "RollingUpdate" and not self._is_leaving(pod) and self._is_outdated(number, pod)
+        """Return whether a pod that is not available is replaced out of turn."""
+        if self._strategy_type != "RollingUpdate" or self._is_leaving(pod) or not self._is_outdated(number, pod):
+            return False
+        return not (self._is_awaited(pod) and self._has_proved_template(pod))
+
+    def _is_awaited(self, pod: Pod) -> bool:
+        """Return whether the set is ordered, and the pod runs without being available."""
+        states = (each.state for each in pod.status.container_statuses)
+        runs = pod.status.phase == "Running" and all(state is not None and state.running for state in states)
+        return self._ordered and runs and not self._is_available(pod)
+
+    def _has_proved_template(self, pod: Pod) -> bool:
+        """Return whether the pod has the template from before the update, and some pod is available with that."""
+        current = self._known.current.metadata.name
+        return revisions.revision_of(pod) == current and any(
+            revisions.revision_of(each) == current and self._is_available(each) for each in self.pods.values()
+        )
 
     def _is_leaving(self, pod: Pod) -> bool:
         return pod.metadata.deletion_timestamp is not None or pod.metadata.uid in self._leaving

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from orchestr8.api.meta import LabelSelector, ManagedFieldsEntry, ObjectMeta, controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.status import ContainerState, ContainerStateRunning, ContainerStateWaiting, ContainerStatus
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.stateful import (
     ControllerRevision,
@@ -26,6 +27,7 @@ from orchestr8.store.command import Key
 from tests.unit.master.controllers.cluster import World, template
 
 DB = Key("StatefulSet", "default", "db")
+RUNNING = ContainerState(running=ContainerStateRunning())
 
 
 def stateful_set(replicas: int = 3, **spec: Any) -> StatefulSet:
@@ -56,6 +58,15 @@ class Cluster(World):
         for name in names:
             self.set_ready(self.change(self.get(Pod, name), spec={"node_name": "n1"}))
         self.look()
+
+    def fail_probes(self, *names: str, state: ContainerState = RUNNING) -> None:
+        container = ContainerStatus(name="main", state=state)
+        for name in names:
+            self.change(self.get(Pod, name), status={"conditions": (), "container_statuses": (container,)})
+        self.look()
+
+    def crash(self, *names: str) -> None:
+        self.fail_probes(*names, state=ContainerState(waiting=ContainerStateWaiting(reason="CrashLoopBackOff")))
 
     def end_what_is_leaving(self) -> list[str]:
         """Remove the terminating pods, as the nodes' agents do; pods that no node has are gone at once already."""
@@ -127,6 +138,45 @@ def test_pods_end_one_after_the_other_from_the_highest_number() -> None:
     assert cluster.names_now() == ["db-0"]
 
 
+@pytest.mark.conformance("StatefulSet, Scaling")
+def test_a_set_neither_grows_nor_shrinks_while_its_pods_are_not_ready() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set(1))
+    cluster.run_all()
+    cluster.fail_probes("db-0")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 3})
+    cluster.look()
+    assert cluster.names_now() == ["db-0"]
+    cluster.run_all()
+    cluster.fail_probes("db-0", "db-1", "db-2")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 0})
+    cluster.look()
+    assert (cluster.end_what_is_leaving(), cluster.status.replicas, cluster.status.ready_replicas) == ([], 3, None)
+    cluster.start("db-0", "db-1")  # the highest does not wait for itself
+    assert [cluster.end_what_is_leaving() for _ in range(3)] == [["db-2"], ["db-1"], ["db-0"]]
+
+
+def test_pods_that_keep_crashing_do_not_hold_up_a_scale_down() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set(2))
+    cluster.run_all()
+    cluster.crash("db-0", "db-1")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 0})
+    cluster.look()
+    assert [cluster.end_what_is_leaving() for _ in range(2)] == [["db-1"], ["db-0"]]
+
+
+@pytest.mark.conformance("StatefulSet, Burst Scaling")
+def test_parallel_pods_end_at_once_though_none_is_ready() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set(pod_management_policy="Parallel"))
+    cluster.run_all()
+    cluster.fail_probes("db-0", "db-1", "db-2")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 0})
+    cluster.look()
+    assert cluster.end_what_is_leaving() == ["db-0", "db-1", "db-2"]
+
+
 def test_a_name_is_not_given_again_while_its_pod_is_still_ending() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(1))
@@ -169,6 +219,55 @@ def test_an_update_goes_from_the_highest_number_down_one_pod_at_a_time() -> None
     assert set(cluster.images().values()) == {"web:2"}
     assert cluster.status.current_revision == cluster.status.update_revision != before
     assert cluster.status.updated_replicas == cluster.status.current_replicas == 3
+
+
+@pytest.mark.conformance("StatefulSet, Rolling Update")
+def test_an_update_and_its_rollback_wait_for_a_pod_that_is_not_ready() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set())
+    cluster.run_all()
+    first = cluster.status.current_revision
+    for image in ("web:2", "web:1"):
+        cluster.fail_probes("db-1")
+        cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template(image)})
+        cluster.look()
+        assert cluster.end_what_is_leaving() == []
+        assert cluster.status.current_revision != cluster.status.update_revision
+        cluster.start("db-1")
+        assert cluster.end_what_is_leaving() == ["db-2"]
+        cluster.run_all()
+        assert set(cluster.images().values()) == {image}
+    assert cluster.status.current_revision == first
+
+
+def test_an_update_does_not_wait_for_a_pod_that_keeps_crashing() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set())
+    cluster.run_all()
+    cluster.crash("db-1")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template("web:2")})
+    cluster.look()
+    assert cluster.end_what_is_leaving() == ["db-1"]
+
+
+def test_a_rollback_does_not_wait_for_a_pod_of_the_update_that_is_given_up() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set(update_strategy=rolling(partition=1)))
+    cluster.run_all()
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template("web:2")})
+    cluster.run_all()
+    cluster.fail_probes("db-1")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template("web:1")})
+    cluster.look()
+    assert cluster.end_what_is_leaving() == ["db-1"]
+
+
+def test_a_revision_keeps_the_cause_of_its_change() -> None:
+    cluster = Cluster()
+    cluster.put(with_metadata(stateful_set(), annotations={"kubernetes.io/change-cause": "version 1"}))
+    cluster.look()
+    (revision,) = cluster.list(ControllerRevision)
+    assert revision.metadata.annotations == {"kubernetes.io/change-cause": "version 1"}
 
 
 @pytest.mark.conformance("StatefulSet, Rolling Update with Partition")
