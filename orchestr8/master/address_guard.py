@@ -86,9 +86,9 @@ def _own_address(family: int, place: Any) -> str:
 
 
 def _of_services(view: View) -> Iterator[str]:
-    """Yield the addresses of Services that lie outside of their IPv4 range."""
+    """Yield the addresses of Services: any of them may lie outside of the range of the settings."""
     for service in view.list(Service):
-        yield from (each for each in service.spec.cluster_ips if ":" in each)
+        yield from service.spec.held_cluster_ips
         yield from service.spec.external_ips
         yield from (each.ip for each in service.status.load_balancer.ingress if each.ip)
 

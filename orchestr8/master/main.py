@@ -304,6 +304,7 @@ def _api_deps(
         is_master=lambda name: name in store.members().members,
         status_fn=gathered.report,
         recent_status_fn=gathered.recent,
+        cluster_cidr=settings.network.cluster_cidr,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
         eviction_seconds=settings.master.eviction_seconds,

@@ -105,7 +105,9 @@ class ServiceSpec(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def held_cluster_ips(self) -> tuple[str, ...]:
-        """Return the cluster IPs, which no other Service may hold."""
+        """Return the cluster IPs, which no other Service may hold. What an alias names there was never checked."""
+        if self.type == "ExternalName":
+            return ()
         return tuple(dict.fromkeys(ip for ip in (self.cluster_ip, *self.cluster_ips) if ip and ip != HEADLESS))
 
     @property

@@ -131,7 +131,7 @@ class ApiDeps:
     - ``status_fn`` returns a value for JSON.
     - ``recent_status_fn`` returns the status of a moment ago, which costs little however many ask for it.
     - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
-    - ``service_cidr`` looks like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
+    - ``cluster_cidr`` and ``service_cidr`` look like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns the reason why this master may not serve, or "".
     - ``staleness_fn`` tells how old this master's state may be, ``quorum_fn`` whether anything can be written.
@@ -151,6 +151,7 @@ class ApiDeps:
     trust: Trust
     masters: ClusterMasters
     status_fn: Callable[[], Awaitable[Any]]
+    cluster_cidr: str = "10.70.0.0/16"
     service_cidr: str = "10.96.0.0/16"
     node_port_range: str = "30000-32767"
     eviction_seconds: int = EVICTION_SECONDS

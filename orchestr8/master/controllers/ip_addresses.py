@@ -24,13 +24,13 @@ from orchestr8.clock import to_seconds
 from orchestr8.master import settings
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.object_state import new_kinds_at
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import DEFAULT_RANGE, ServiceRanges
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update
 from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = ("Service", "IPAddress", "ServiceCIDR", "ClusterSettings")
-_DEFAULT_RANGE = Key("ServiceCIDR", "", "kubernetes")
+_DEFAULT_RANGE = Key("ServiceCIDR", "", DEFAULT_RANGE)
 _MANAGED_BY, _ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 _FAMILY = "ipaddress.kubernetes.io/ip-family"
 

@@ -46,6 +46,7 @@ from orchestr8.master.controllers import (
     resource_slices,
     service_account_tokens,
     service_addresses,
+    service_cidrs,
     statefulset,
     volume_attributes,
     volume_binding,
@@ -55,7 +56,7 @@ from orchestr8.master.controllers.failure_detector import FailureDetector
 from orchestr8.master.controllers.gateway import controller as gateway
 from orchestr8.master.controllers.gateway import installation
 from orchestr8.master.controllers.ingress import controller as ingress
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.names import NameGenerator
 from orchestr8.pki.trust import Trust
 
@@ -94,7 +95,7 @@ def controllers(
     settings: ControllerSettings, names: NameGenerator, detector: FailureDetector
 ) -> tuple[Controller, ...]:
     """Return all controllers, in the order of their first look."""
-    ranges = ServiceRanges.parse(settings.service_cidr, settings.node_port_range)
+    ranges = ServiceRanges.parse(settings.service_cidr, settings.node_port_range, settings.cluster_cidr)
     return (
         _of("bootstrap-controller", cluster_defaults.InitialObjects, "Namespace", "PriorityClass", "ServiceAccount"),
         _of("role-controller", cluster_roles, "ClusterRole", "ClusterRoleBinding"),
@@ -149,6 +150,7 @@ def controllers(
             detector=detector,
         ),
         _of("ipaddress-controller", ip_addresses, *ip_addresses.WATCHED_KINDS, ranges=ranges),
+        _of("service-cidr-controller", service_cidrs, *service_cidrs.WATCHED_KINDS, ranges=ranges),
         _of("flow-control-controller", flow_control, "FlowSchema", "PriorityLevelConfiguration"),
         _of("storageclass-controller", cluster_defaults.LocalStorageClass, "StorageClass"),
         _of("ephemeral-volume-controller", ephemeral_claims, "Pod", "PersistentVolumeClaim"),

@@ -6,7 +6,7 @@ may then choose the same one at the same time; the controller finds that and giv
 A Service gets a cluster IP of each family that it wants and the cluster has a range of: spec.ipFamilies names them, and
 a policy other than SingleStack adds the other one. A search starts where the Service's name decides and goes up from
 there, so that an address is seldom reused soon and no randomness is needed. The lower part of each range is left for
-addresses that users ask for.
+addresses that users ask for. Ranges that ServiceCIDRs add are searched when the range of the settings is used up.
 
 Source: Kubernetes, "Service ClusterIP allocation", "IPv4/IPv6 dual-stack", "NodePort" and port ranges.
 """
@@ -14,12 +14,11 @@ Source: Kubernetes, "Service ClusterIP allocation", "IPv4/IPv6 dual-stack", "Nod
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
-from ipaddress import IPv4Network, IPv6Network
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from orchestr8.addresses import parse_address
+from orchestr8.addresses import Network, parse_address
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.ip_addresses import IPAddress
 from orchestr8.api.network.service import HEADLESS, Service, ServicePort, ServiceSpec
@@ -27,6 +26,7 @@ from orchestr8.errors import Cause, Invalid
 from orchestr8.master import settings
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.service_ranges import Networks, ServiceRanges, added_ranges, networks_of, offers
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update
 from orchestr8.store.view import Change, View
@@ -36,30 +36,6 @@ _WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 _PORTS_KEPT_LOW = 86  # of the default 2,768 node ports
 FAMILIES = ("IPv4", "IPv6")
 _LOOKED_AT_MAX = 65_536  # places of a large range; so many Services there never are
-Networks = Mapping[str, IPv4Network | IPv6Network]  # family -> the cluster's service range
-
-
-class ServiceRanges(msgspec.Struct, frozen=True):
-    """Holds the ranges that addresses come from.
-
-    ``networks``: by family. ``first_port`` and ``last_port`` are both part of the range.
-    """
-
-    networks: Networks
-    first_port: int
-    last_port: int
-
-    @classmethod
-    def parse(cls, service_cidr: str, node_port_range: str) -> ServiceRanges:
-        """Parse the settings' text: ``10.96.0.0/16`` and ``30000-32767``. Raises ValueError."""
-        first, _, last = node_port_range.partition("-")
-        return cls({"IPv4": IPv4Network(service_cidr)}, int(first), int(last))
-
-    def with_ipv6(self, service_cidr: str | None) -> ServiceRanges:
-        """Add the IPv6 range of ClusterSettings, if there is one."""
-        if not service_cidr:
-            return self
-        return msgspec.structs.replace(self, networks={**self.networks, "IPv6": IPv6Network(service_cidr)})
 
 
 class OtherServices:
@@ -69,7 +45,7 @@ class OtherServices:
     """
 
     def __init__(self, view: View, service: Service, *, only_older: bool = False) -> None:
-        self._view = view
+        self.view = view
         self._service = service
         self._only_older = only_older
 
@@ -87,16 +63,20 @@ class OtherServices:
             place
         )
 
+    def is_own(self, address: str) -> bool:
+        """Answer whether this Service is stored with the address: it keeps that, whatever becomes of its range."""
+        return any(each.metadata.uid == self._service.metadata.uid for each in self.view.services_holding(address))
+
     def _is_reserved(self, place: str | tuple[int, str]) -> bool:
         """Answer whether an IPAddress keeps it for something that is no Service. A Service that has it keeps it."""
-        address = self._view.get(IPAddress, "", place) if isinstance(place, str) else None
-        if address is None or self._view.services_holding(place):
+        address = self.view.get(IPAddress, "", place) if isinstance(place, str) else None
+        if address is None or self.view.services_holding(place):
             return False
         return bool(address.spec.parent_ref.group) or address.spec.parent_ref.resource != "services"
 
     def _holders(self, place: str | tuple[int, str]) -> Iterator[Service]:
         uid = self._service.metadata.uid
-        return (each for each in self._view.services_holding(place) if each.metadata.uid != uid)
+        return (each for each in self.view.services_holding(place) if each.metadata.uid != uid)
 
 
 def allocate(service: Service, view: View, ranges: ServiceRanges) -> Service:
@@ -108,7 +88,7 @@ def allocate(service: Service, view: View, ranges: ServiceRanges) -> Service:
 
 
 def _allocate(service: Service, others: OtherServices, ranges: ServiceRanges) -> Service:
-    return _with_node_ports(_with_cluster_ips(service, others, ranges.networks), others, ranges)
+    return _with_node_ports(_with_cluster_ips(service, others, ranges), others, ranges)
 
 
 def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
@@ -239,7 +219,7 @@ def _age(service: Service) -> tuple[float, str]:
     return (service.metadata.created_seconds, service.metadata.uid)
 
 
-def _with_cluster_ips(service: Service, others: OtherServices, networks: Networks) -> Service:
+def _with_cluster_ips(service: Service, others: OtherServices, ranges: ServiceRanges) -> Service:
     """Return the Service with its cluster IPs; what it asks for is kept.
 
     Raises Invalid, naming the field, when that cannot be.
@@ -247,7 +227,7 @@ def _with_cluster_ips(service: Service, others: OtherServices, networks: Network
     spec = service.spec
     if spec.type == "ExternalName":
         return service
-    families = _families(spec, networks)
+    families = _families(spec, ranges.networks)
     if spec.cluster_ip == HEADLESS:
         return _changed(service, ip_families=families, cluster_ips=(HEADLESS,))
     requested: dict[str, str] = {}
@@ -260,8 +240,8 @@ def _with_cluster_ips(service: Service, others: OtherServices, networks: Network
         address = requested.get(family, "")
         if address:
             field = "spec.clusterIP" if family == families[0] else "spec.clusterIPs[1]"
-            _check(field, address, others, networks[family])
-        assigned.append(address or _free(service, others, networks[family]))
+            _check(field, address, others, ranges)
+        assigned.append(address or _free(service, others, ranges, family))
     return _changed(service, ip_families=families, cluster_ip=assigned[0], cluster_ips=tuple(assigned))
 
 
@@ -299,25 +279,37 @@ def _families(spec: ServiceSpec, networks: Networks) -> tuple[str, ...]:
     return families
 
 
-def _check(field: str, text: str, others: OtherServices, network: IPv4Network | IPv6Network) -> None:
+def _check(field: str, text: str, others: OtherServices, ranges: ServiceRanges) -> None:
+    family = _family(text)
     try:
         address = parse_address(text)
     except ValueError:
-        raise invalid(field, f"{text!r} is not an IPv{network.version} address or None") from None
-    if address not in network or address in (network.network_address, network.broadcast_address):
-        raise invalid(field, f"{text} is not in the service range {network}")
+        raise invalid(field, f"{text!r} is not an {family} address or None") from None
+    is_offered = any(offers(each, address) for each in ranges.open_networks(others.view, family))
+    if not is_offered and not others.is_own(text):
+        message = f"{text} is not in the service range {ranges.networks[family]}"
+        for added in added_ranges(others.view):
+            if any(address in each for each in networks_of(added)) and (why := ranges.obstacle(others.view, added)):
+                message += f", and ServiceCIDR {added.metadata.name} is not ready ({why.message})"
+                break
+        raise invalid(field, message)
     if others.keep(text):
         raise invalid(field, f'Invalid value: "{text}": failed to allocate IP {text}: provided IP is already allocated')
 
 
-def _free(service: Service, others: OtherServices, network: IPv4Network | IPv6Network) -> str:
+def _free(service: Service, others: OtherServices, ranges: ServiceRanges, family: str) -> str:
+    for network in ranges.open_networks(others.view, family):
+        for address in _addresses(service, network):
+            if not others.hold(address):
+                return address
+    remedy = "delete unused Services, or add a range with a ServiceCIDR"
+    raise invalid("spec.clusterIP", f"the service range {ranges.networks[family]} is used up: {remedy}")
+
+
+def _addresses(service: Service, network: Network) -> Iterator[str]:
     usable = min(network.num_addresses - 2, _LOOKED_AT_MAX)
     low = min(max(16, usable // 16), 256, usable)
-    for offset in allocation_order(service, usable, low):
-        address = str(network.network_address + 1 + offset)
-        if not others.hold(address):
-            return address
-    raise invalid("spec.clusterIP", f"the service range {network} is used up: delete unused Services")
+    return (str(network.network_address + 1 + offset) for offset in allocation_order(service, usable, low))
 
 
 def _family(text: str) -> str:

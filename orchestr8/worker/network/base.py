@@ -196,7 +196,7 @@ class PodNetwork(Protocol):
 
     async def open(self, node_ips: tuple[str, ...], pod_cidrs: tuple[str, ...], service_cidrs: tuple[str, ...]) -> None:
         """Prepare the host: forwarding, the gateway address and the route for Services. Each argument has at most one
-        entry for each IP family, IPv4 first.
+        entry for each IP family, IPv4 first; in ``service_cidrs`` the addresses of Services outside of these follow.
 
         Links, routes and Services of an earlier run stay in force until they are changed. ``pod_cidrs`` may be empty
         until the node has one. Call this again then, and whenever the node's addresses change.

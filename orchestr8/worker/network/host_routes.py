@@ -62,13 +62,15 @@ class HostRoutes:
             await _forward_v6()
         lines = [f"addr replace {GATEWAY}/32 dev lo scope link"]
         for version in families.FAMILIES:
-            cidr, ip = families.first(version, service_cidrs), families.first(version, sources)
-            if cidr and ip:
+            cidrs, ip = families.of(version, service_cidrs), families.first(version, sources)
+            if cidrs and ip:
                 if ip not in device:  # the host has no other IPv4 address, so the kernel must choose this one
                     lines.append(
                         node_address_line(ip) if version == 6 else f"addr replace {families.host_prefix(ip)} dev lo"
                     )
-                lines.append(f"route replace {cidr} dev {device.get(ip, link)} src {ip} proto {PROTOCOL}")
+                lines += [
+                    f"route replace {cidr} dev {device.get(ip, link)} src {ip} proto {PROTOCOL}" for cidr in cidrs
+                ]
         await self._commands.ip(*lines)
 
     async def remove(self) -> None:

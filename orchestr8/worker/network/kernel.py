@@ -67,7 +67,7 @@ class KernelNetwork:
         local_addresses = tuple(_local_addresses_of(node_ips, pod_cidrs))
         await self._host.prepare(node_ips, tuple(each.node_ip for each in local_addresses), service_cidrs)
         self._overlay.open(node_ips, pod_cidrs, service_cidrs)
-        self._pod_cidrs, self._service_cidrs = pod_cidrs, service_cidrs
+        self._pod_cidrs, self._service_cidrs = pod_cidrs, families.first_of_each(service_cidrs)
         self._local_addresses, self._node_ips = local_addresses, node_ips
         await self._load()
 

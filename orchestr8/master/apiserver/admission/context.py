@@ -12,7 +12,7 @@ from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.names import NameGenerator
 from orchestr8.store.view import View
 

@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.authentication import AUTHENTICATED
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.store.command import ABSENT, Compare, Delete, Put, Txn
 
 _ADMISSION_KINDS = tuple(
@@ -43,7 +43,7 @@ async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
         return txn
     name = f"system:serviceaccount:kube-system:{controller}"
     identity = Identity(name, ("system:serviceaccounts", "system:serviceaccounts:kube-system", AUTHENTICATED))
-    ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range)
+    ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range, deps.cluster_cidr)
     context = AdmissionContext(
         deps.clock.now(), deps.names, ranges, identity, deps.masters.host_names, deps.eviction_seconds
     )

@@ -48,7 +48,7 @@ from orchestr8.master.apiserver.verbs.options import (
 from orchestr8.master.apiserver.verbs.selection import catch_up, parse_revision, parse_selection
 from orchestr8.master.apiserver.verbs.writes import REMOVED, ChargedWrite, Removed, Written
 from orchestr8.master.apiserver.versions import conversion, local_conversion
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
@@ -85,7 +85,7 @@ _RETURNED_WHEN_DELETED = frozenset(
 class ObjectHandler:
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
-        self._ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range)
+        self._ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range, deps.cluster_cidr)
 
     async def get(self, target: ResourceTarget, request: Request) -> Response:
         """Return an object, linearizable; with ``resourceVersion=0``, as this master has it."""

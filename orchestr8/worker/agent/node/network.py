@@ -23,6 +23,7 @@ from orchestr8.problems import as_message
 from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentSettings
+from orchestr8.worker.agent.node.service_routes import single_routes
 from orchestr8.worker.agent.pods.addresses import Addresses
 from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed, OverlayReport, PodNetwork
@@ -200,7 +201,8 @@ class NodeNetwork:
         return ips
 
     def _service_cidrs(self, assignments: Assignments) -> tuple[str, ...]:
-        return (self._service_cidr, *filter(None, (assignments.settings().spec.network.service_cidr_v6,)))
+        ranges = (self._service_cidr, *filter(None, (assignments.settings().spec.network.service_cidr_v6,)))
+        return (*ranges, *single_routes(assignments, ranges))
 
 
 ConditionRow = tuple[str, bool, str, str]  # type, whether it is True, reason, message ("": none)

@@ -48,8 +48,9 @@ class ToolOutput(msgspec.Struct, frozen=True, kw_only=True):
 def observed_overlay(printed: ToolOutput, node_ip: str, service_cidrs: tuple[str, ...]) -> ObservedOverlay:
     """Return what the kernel has of our overlay.
 
-    The route for ``service_cidrs`` is ours, too, but belongs to host_routes.py.
+    The routes for ``service_cidrs`` are ours, too, but belong to host_routes.py.
     """
+    of_services = frozenset(service_cidrs)
     links = {str(link["ifname"]): link for link in parse_ip_json(printed.links)}
     main = [route for text in printed.routes for route in parse_ip_json(text)]
     policy = [route for text in printed.policy for route in parse_ip_json(text)]
@@ -62,7 +63,7 @@ def observed_overlay(printed: ToolOutput, node_ip: str, service_cidrs: tuple[str
     return ObservedOverlay(
         underlay_mtu=int(underlay.get("mtu", 1500)),
         reach=reachable_prefixes(main, PROTOCOL),
-        routes=frozenset(route for route in ours if route.dst not in service_cidrs),
+        routes=frozenset(route for route in ours if route.dst not in of_services),
         links=frozenset(up),
         links_down=frozenset(own_links.keys() - up),
         vxlan=_vxlan(links[VXLAN_LINK], printed) if VXLAN_LINK in up else None,

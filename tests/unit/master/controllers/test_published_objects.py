@@ -15,7 +15,7 @@ from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.status import condition_status
 from orchestr8.api.validation import validate_create
 from orchestr8.master.controllers import expiry, flow_control, ip_addresses
-from orchestr8.master.controllers.service_addresses import ServiceRanges
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.store.state import State
 from tests.unit.api.valid_objects import good
 from tests.unit.master.controllers.cluster import World, key

@@ -16,7 +16,8 @@ from orchestr8.api.network.ip_addresses import IPAddress, IPAddressSpec, ParentR
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.errors import Invalid
 from orchestr8.master.controllers import node_ipam, service_addresses
-from orchestr8.master.controllers.service_addresses import ServiceRanges, affected
+from orchestr8.master.controllers.service_addresses import affected
+from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING
 from tests.unit.master.controllers.cluster import World, node
@@ -157,7 +158,7 @@ def test_one_port_number_may_serve_both_protocols_of_two_services():
 
 @given(st.integers(28, 30), st.integers(0, 20))
 def test_every_address_of_a_range_is_given_once_and_then_it_is_used_up(prefix, seed):
-    ranges = ServiceRanges({"IPv4": IPv4Network(f"10.96.0.0/{prefix}")}, 30_000, 30_001)
+    ranges = ServiceRanges({"IPv4": IPv4Network(f"10.96.0.0/{prefix}")}, 30_000, 30_001, "10.70.0.0/16")
     given_out = []
     for number in range(2 ** (32 - prefix) - 2):
         given_out.append(allocate(service(f"s{seed}-{number}"), given_out, ranges))
@@ -192,7 +193,7 @@ def test_services_that_are_in_order_are_left_alone():
 def test_services_that_come_in_any_state_end_with_places_of_their_own_and_the_oldest_keep_theirs(chance):
     """Follows the changes as the loop does, and looks only at what they concern."""
     world, asked = World(), {}
-    ranges = ServiceRanges({"IPv4": IPv4Network("10.96.0.0/28")}, 30_000, 30_011)
+    ranges = ServiceRanges({"IPv4": IPv4Network("10.96.0.0/28")}, 30_000, 30_011, "10.70.0.0/16")
     for number in range(10):
         port = ServicePort(port=80, node_port=chance.choice((None, 30_001, 30_002)))
         wanted = service(

@@ -1,0 +1,93 @@
+"""Say in each added ServiceCIDR whether it is Ready, and keep a deleted one while a Service needs it. Pure.
+
+Source: Kubernetes, "Extend Service IP Ranges".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from orchestr8.addresses import parse_address
+from orchestr8.api import syntax
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.fields import change
+from orchestr8.api.meta import Condition, Object, with_metadata, without_finalizer
+from orchestr8.api.network.ip_addresses import ServiceCIDR, ServiceCIDRStatus
+from orchestr8.api.network.reservations import API_SERVICE
+from orchestr8.api.network.service import Service
+from orchestr8.api.status import find_condition, replace_condition, transition_time
+from orchestr8.clock import to_seconds
+from orchestr8.master import settings
+from orchestr8.master.batches import key_of
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.service_ranges import Obstacle, ServiceRanges, added_ranges, networks_of, offers
+from orchestr8.store.command import Key
+from orchestr8.store.plan import NOTHING, Plan, Update, UpdateStatus
+from orchestr8.store.view import Change, View
+
+WATCHED_KINDS = ("ServiceCIDR", "Service", "Node", "EndpointSlice", "ClusterSettings")
+PROTECTION = "networking.k8s.io/service-cidr-finalizer"
+
+
+def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
+    """Plan one added range."""
+    added = view.get(ServiceCIDR, "", key.name)
+    if added is None:
+        return NOTHING
+    ranges = ranges.with_ipv6(settings.cluster_settings(view).spec.network.service_cidr_v6)
+    is_protected = PROTECTION in added.metadata.finalizers
+    if added.metadata.deletion_timestamp is None:
+        if not is_protected:
+            return Plan((Update(with_metadata(added, finalizers=(*added.metadata.finalizers, PROTECTION))),))
+    elif not _is_needed(view, added, ranges):
+        return Plan((Update(without_finalizer(added, PROTECTION)),)) if is_protected else NOTHING
+    status = _status(added, ranges.obstacle(view, added), now)
+    return NOTHING if status == added.status else Plan((UpdateStatus(change(added, status=status)),))
+
+
+def affected(changed: Change, view: View) -> Iterator[Key]:
+    kind = changed.key.kind
+    if kind == "ServiceCIDR" or (view.count("ServiceCIDR") > 1 and _bears_on_ranges(changed)):
+        for added in added_ranges(view):
+            if kind != "Service" or added.metadata.deletion_timestamp is not None:
+                yield key_of(added)
+
+
+def all_keys(view: View) -> Iterator[Key]:
+    return map(key_of, added_ranges(view))
+
+
+def _bears_on_ranges(changed: Change) -> bool:
+    if changed.key.kind == "EndpointSlice":
+        return changed.key[1:] == API_SERVICE
+    if changed.before is None or changed.after is None:
+        return True
+    return _decisive_part(changed.before.obj) != _decisive_part(changed.after.obj)
+
+
+def _decisive_part(obj: Object) -> object:
+    if isinstance(obj, Node):
+        return obj.status.addresses, obj.status.node_info
+    return obj.spec.held_cluster_ips if isinstance(obj, Service) else obj
+
+
+def _is_needed(view: View, deleted: ServiceCIDR, ranges: ServiceRanges) -> bool:
+    """Return whether a Service has an address in the range that no range in use offers."""
+    own = networks_of(deleted)
+    others = [each for family in ranges.networks for each in ranges.open_networks(view, family)]
+    texts = (text for service in view.list(Service) for text in service.spec.held_cluster_ips)
+    held = (parse_address(text) for text in texts if not syntax.address(text))
+    inside = (address for address in held if any(offers(each, address) for each in own))
+    return any(not any(offers(each, address) for each in others) for address in inside)
+
+
+def _status(added: ServiceCIDR, obstacle: Obstacle | None, now: Moment) -> ServiceCIDRStatus:
+    status = "True" if obstacle is None else "False"
+    ready = Condition(
+        type="Ready",
+        status=status,
+        reason="" if obstacle is None else obstacle.reason,
+        message="Kubernetes Service CIDR is ready" if obstacle is None else obstacle.message,
+        last_transition_time=transition_time(find_condition(added, "Ready"), status, to_seconds(now.wall)),
+    )
+    return ServiceCIDRStatus(conditions=replace_condition(added.status.conditions, ready))

@@ -1,0 +1,32 @@
+"""Find the addresses of Services that need a route of their own: those from a range that a ServiceCIDR has added. Pure.
+
+Such a range is not routed as a whole, because the masters do not know what else a host reaches in it.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from orchestr8.addresses import parse_address, parse_network
+from orchestr8.api.network.reservations import host_reservations
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.network import families
+
+
+def single_routes(assignments: Assignments, service_cidrs: tuple[str, ...]) -> list[str]:
+    """Return the cluster IPs outside of ``service_cidrs`` as prefixes. The address of a host is never among them."""
+    held = (text for service in assignments.services() for text in service.spec.held_cluster_ips)
+    outside = {address for text in held if (address := _if_outside(text, service_cidrs))}
+    if not outside:
+        return []
+    reserved = host_reservations(assignments.settings(), assignments.nodes(), assignments.api_endpoints())
+    return [families.host_prefix(each) for each in sorted(outside - reserved.nodes - reserved.masters)]
+
+
+@lru_cache(16_384)
+def _if_outside(text: str, service_cidrs: tuple[str, ...]) -> str:
+    """Return the address as the kernel prints it, or "" if it is none or lies in one of the ranges."""
+    address = families.valid_address(text)
+    return (
+        "" if not address or any(parse_address(address) in parse_network(each) for each in service_cidrs) else address
+    )

@@ -1,0 +1,46 @@
+"""Compare which addresses Services may have while a ServiceCIDR comes and goes."""
+
+from __future__ import annotations
+
+from tests.cluster.api import until
+from tests.cluster.manifests import service
+from tests.kubernetes.yardstick import MERGE, Yardstick, unknown_differences
+
+_RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
+_SERVICES = "/api/v1/namespaces/default/services"
+
+
+async def test_addresses_of_an_added_range_are_taken_and_refused_alike(both: Yardstick) -> None:
+    async def alike(method, path, body=None, *media_type):
+        theirs, ours = await both.ask(method, path, body, *media_type)
+        assert unknown_differences(path, theirs, ours) == []
+        return ours.status
+
+    async def named(address):
+        return await alike("POST", _SERVICES, service("in-added-range-too", clusterIP=address))
+
+    def until_it_answers(status):
+        """Wait for Kubernetes' allocator, which learns of a range a moment later."""
+        trial = service("trial", clusterIP="198.18.7.3")
+
+        def ask():
+            answer = both.kubernetes.ask("POST", _SERVICES, trial)
+            both.kubernetes.ask("DELETE", f"{_SERVICES}/trial")
+            return answer.status
+
+        until(f"Kubernetes answers {status}", ask, holds=lambda answered: answered == status)
+
+    metadata = {"name": "added", "finalizers": ["example.com/hold"]}  # no controller runs beside either server
+    added = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": metadata}
+    assert await named("198.18.7.1") == 422
+    assert await alike("POST", _RANGES, {**added, "spec": {"cidrs": ["198.18.7.0/29"]}}) == 201
+    until_it_answers(201)
+    assert await alike("POST", _SERVICES, service("in-added-range", clusterIP="198.18.7.1")) == 201
+    assert [await named(f"198.18.7.{last}") for last in (0, 1, 7, 9)] == [422] * 4
+
+    assert await alike("DELETE", f"{_RANGES}/added") == 200
+    until_it_answers(422)
+    assert await named("198.18.7.2") == 422
+    assert await alike("PATCH", f"{_RANGES}/added", {"metadata": {"finalizers": None}}, MERGE) == 200
+    assert await alike("PATCH", f"{_SERVICES}/in-added-range", {"metadata": {"labels": {"a": "b"}}}, MERGE) == 200
+    assert await alike("DELETE", f"{_SERVICES}/in-added-range") == 200
