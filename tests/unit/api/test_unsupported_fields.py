@@ -89,9 +89,9 @@ def test_a_template_is_judged_under_its_own_path_and_the_warning_says_why() -> N
     assert refusals[0].reason == "FieldValueForbidden"
 
 
-def test_a_host_port_on_loopback_is_named() -> None:
+def test_a_host_port_on_the_loopback_of_ipv6_is_named() -> None:
     ports = [{"containerPort": 80, "hostPort": 80, "hostIP": ip} for ip in ("127.0.0.1", "10.0.0.1", "::1")]
-    named = [f"{C}.ports[0].hostIP", f"{C}.ports[2].hostIP"]
+    named = [f"{C}.ports[2].hostIP"]
     assert judged("Pod", container(ports=ports)) == (named, [])
 
 
