@@ -182,7 +182,7 @@ def _target(port: ServicePort, pod: Pod) -> int | None:
     target = port.target_port
     if not isinstance(target, str) or not target:
         return target if isinstance(target, int) and target else port.port
-    for container in pod.spec.containers:
+    for container in (*pod.spec.containers, *pod.spec.sidecars):
         for each in container.ports:
             if each.name == target and (each.protocol or "TCP") == (port.protocol or "TCP"):
                 return each.container_port

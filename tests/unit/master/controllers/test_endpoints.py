@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.service import Endpoints, EndpointSlice, Service, ServicePort, ServiceSpec
-from orchestr8.api.pods.pod import ContainerPort, Pod
+from orchestr8.api.pods.pod import Container, ContainerPort, Pod
 from orchestr8.api.pods.status import PodIP
 from orchestr8.master.controllers import endpoint_slices, endpoints
 from orchestr8.store.command import Key
@@ -91,6 +91,18 @@ def test_a_named_port_is_looked_up_in_each_pod():
     settle(world)
     (part,) = world.list(EndpointSlice)
     assert [port.port for port in part.ports] == [8080]
+
+
+@pytest.mark.parametrize(("restart_policy", "numbers"), [("Always", [9090]), (None, [])])
+def test_a_named_port_may_be_a_sidecars_but_not_that_of_an_init_container_that_ends(restart_policy, numbers):
+    world = World()
+    world.put(service(ports=(ServicePort(port=80, target_port="metrics"),)))
+    ports = (ContainerPort(name="metrics", container_port=9090),)
+    exporter = Container(name="exporter", image="exporter:1", ports=ports, restart_policy=restart_policy)
+    world.change(running(world, "a"), spec={"init_containers": (exporter,)})
+    settle(world)
+    (part,) = world.list(EndpointSlice)
+    assert [port.port for port in part.ports] == numbers
 
 
 @pytest.mark.conformance("Service, endpoints with multiple ports")
