@@ -135,8 +135,10 @@ class PodCertificateRequests:
 
 
 def _last_seen(event: Event) -> datetime:
+    """Return the latest of the event's times. Its creation counts: the others come from the reporter's clock."""
     series = event.series.last_observed_time if event.series is not None else None
-    return series or event.last_timestamp or event.event_time or event.metadata.creation_timestamp or _EPOCH
+    times = (series, event.last_timestamp, event.event_time, event.metadata.creation_timestamp)
+    return max(filter(None, times), default=_EPOCH)
 
 
 def _age(pod: Pod) -> tuple[float, str]:

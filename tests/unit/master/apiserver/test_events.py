@@ -5,8 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+import trio
 
+from orchestr8 import limits
+from orchestr8.master.controllers import expiry
 from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.versions.crontabs import control
 
 CORE = "/api/v1/namespaces/default/events"
 NEWER = "/apis/events.k8s.io/v1/namespaces/default/events"
@@ -114,3 +118,35 @@ async def test_only_how_often_it_happened_may_change(api: Api) -> None:
 async def test_a_new_event_must_be_complete(api: Api, field: str, value: Any) -> None:
     refused = await api.call("POST", NEWER, {**NEWER_FORM, field: value})
     assert refused.status == 422 and refused.value["details"]["causes"][0]["field"].startswith(field)
+
+
+LONG_AGO = "2001-02-03T04:05:06.000000Z"
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        pytest.param(
+            NEWER,
+            {**NEWER_FORM, "eventTime": LONG_AGO},
+            marks=pytest.mark.conformance(
+                "New Event resource lifecycle, testing a list of events",
+                "New Event resource lifecycle, testing a single event",
+            ),
+        ),
+        pytest.param(
+            CORE,
+            {**OLDER_FORM, "series": {"count": 9, "lastObservedTime": LONG_AGO}},
+            marks=pytest.mark.conformance("Event, manage lifecycle of an Event"),
+        ),
+    ],
+    ids=["newer", "core"],
+)
+async def test_an_event_about_the_past_is_kept_for_an_hour_too(
+    autojump_clock: object, api: Api, path: str, body: Any
+) -> None:
+    made = await api.made("POST", path, body)
+    for seconds, left in ((limits.EVENT_KEEP_SECONDS - 5, [made]), (10, [])):
+        await trio.sleep(seconds)
+        control(api, expiry.Events)
+        assert (await api.made("GET", path))["items"] == left
