@@ -9,6 +9,7 @@ Source: Kubernetes, "Migrate Kubernetes Objects Using Storage Version Migration"
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import timedelta
 
 import trio
 
@@ -30,6 +31,7 @@ from orchestr8.store.command import Compare, Key, Put
 _TOPIC = Key("StorageVersionMigration", "", "")
 _PAGE_OBJECTS = 100
 _RETRY_SECONDS = 10.0
+_DEFINITION_WAIT = timedelta(minutes=1)  # a definition that was applied together with its migration may come second
 
 
 async def run_migrations(leadership: TransactionProposer, deps: ApiDeps) -> None:
@@ -74,7 +76,10 @@ async def _migrate(leadership: TransactionProposer, deps: ApiDeps, name: str) ->
             await _report(leadership, deps, name, RUNNING, "objects are being written anew")
         await _rewrite(leadership, deps, definition, kind)
     elif not any((each.group, each.plural) == (wanted.group, wanted.resource) and each.stored for each in kinds.SERVED):
-        await _report(leadership, deps, name, FAILED, "no such resource is stored here: check spec.resource")
+        message, created = "no such resource is stored here: check spec.resource", migration.metadata.creation_timestamp
+        if created is not None and deps.clock.now() < created + _DEFINITION_WAIT:
+            raise NotFound(message)
+        await _report(leadership, deps, name, FAILED, message)
         return
     await _report(leadership, deps, name, SUCCEEDED, "all objects are stored in the current version")
 

@@ -11,7 +11,7 @@ import trio
 
 from orchestr8.master import storage_migration
 from tests.unit.master.apiserver.local_api import Api
-from tests.unit.master.apiserver.test_every_kind import MERGE, path_of
+from tests.unit.master.apiserver.test_every_kind import MERGE, TIMED, path_of
 from tests.unit.master.apiserver.versions.converter import converted, converting, old
 from tests.unit.master.apiserver.versions.crontabs import CRONTABS, DEFINITIONS, GROUP, define
 from tests.unit.master.apiserver.versions.webhook import webhook
@@ -65,8 +65,25 @@ async def test_custom_objects_are_converted_as_soon_as_the_webhook_can(monkeypat
     assert (await api.made("GET", crontabs))["status"]["storedVersions"] == ["v2"]
 
 
-@pytest.mark.parametrize(("resource", "state"), [("secrets", "Succeeded"), ("secretz", "Failed")])
-async def test_other_resources_need_nothing_or_do_not_exist(resource: str, state: str) -> None:
+async def test_a_built_in_resource_needs_nothing() -> None:
     api = Api()
-    async with migrating(api, "", resource):
-        await until_state(api, state)
+    async with migrating(api, "", "secrets"):
+        await until_state(api, "Succeeded")
+
+
+async def test_a_definition_may_come_after_its_migration(autojump_clock: object) -> None:
+    api = Api()
+    async with migrating(api, GROUP, "crontabs"):
+        await until_state(api, "Running", "no such resource")
+        await define(api)
+        await until_state(api, "Succeeded")
+
+
+@pytest.mark.conformance("CRUD operations for storageversionmigrations")
+async def test_the_status_of_an_unknown_resource_is_open_for_a_minute(autojump_clock: object) -> None:
+    api = Api()
+    async with migrating(api, "", "secretz"):
+        await trio.sleep(45)
+        await api.made("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)
+        await until_state(api, "Failed", "no such resource")
+        assert (await api.call("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)).status == 422
