@@ -30,6 +30,7 @@ from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.apiserver.routes import PROXY, ResourceTarget, split_proxy_path
+from orchestr8.master.apiserver.verbs.streams.pods import is_port
 from orchestr8.store.view import View
 
 
@@ -88,7 +89,8 @@ class AdmissionChain(msgspec.Struct, frozen=True):
             value: dict[str, Any] = {"path": split_proxy_path(request.path)[1]}
         else:
             value = {name: query.flag(name) for name in _STREAM_FLAGS} | {"container": query.text("container")}
-            value |= {"command": list(query.values("command")), "ports": list(query.values("ports"))}
+            ports = [int(each) for text in query.values("ports") for each in text.split(",") if is_port(each)]
+            value |= {"command": list(query.values("command")), "ports": ports}
         content = {name: item for name, item in value.items() if item}
         options = CustomObject(api_version="v1", kind=subresource.kind, content=content)
         await self.validate("CONNECT", None, options, self.deps.store.view())

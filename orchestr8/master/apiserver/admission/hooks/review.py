@@ -60,14 +60,16 @@ class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
         target, identity = self.target, self.identity
         requested = self.requested or target.kind
         kinds = {
-            "kind": _kind(target.kind),
+            "kind": _kind(target.kind, target.subresource),
             "resource": _resource(target.kind),
-            "requestKind": _kind(requested),
+            "requestKind": _kind(requested, target.subresource),
             "requestResource": _resource(requested),
         }
         options = (
             {"kind": _OPTIONS[self.operation], "apiVersion": "meta.k8s.io/v1"} if self.operation in _OPTIONS else None
         )
+        user = {"username": identity.user, "uid": identity.uid, "groups": list(identity.groups)}
+        extra = {key: list(values) for key, values in identity.extra.items()}
         return {
             "uid": uid,
             **kinds,
@@ -79,7 +81,7 @@ class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
             "name": self.name,
             **({"namespace": target.namespace} if target.namespace else {}),
             "operation": self.operation,
-            "userInfo": {"username": identity.user, "uid": identity.uid, "groups": list(identity.groups)},
+            "userInfo": {**user, "extra": extra} if extra else user,
             "object": self.object,
             "oldObject": self.old_object,
             "dryRun": self.dry_run,
@@ -93,7 +95,11 @@ class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
         return {"object": self.object, "oldObject": self.old_object, "request": request}
 
 
-def _kind(kind: Kind) -> dict[str, str]:
+def _kind(kind: Kind, subresource: str) -> dict[str, str]:
+    """Name the kind of the object under review, which for a subresource may be its own, such as Scale."""
+    part = kind.subresource(subresource)
+    if part is not None and part.kind:
+        return {"group": part.group, "version": part.version, "kind": part.kind}
     return {"group": kind.group, "version": kind.version, "kind": kind.kind}
 
 

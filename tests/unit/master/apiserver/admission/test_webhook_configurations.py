@@ -10,6 +10,7 @@ import trio
 
 from tests.unit.master.apiserver.local_api import Api
 from tests.unit.master.apiserver.samples import CONFIG_MAPS, PODS, config_map, pod
+from tests.unit.master.apiserver.test_every_kind import example
 from tests.unit.master.apiserver.versions.crontabs import (
     CRONTABS,
     DEFINITIONS,
@@ -204,6 +205,27 @@ async def test_a_webhook_may_refuse_to_attach_to_a_pod(api: Api) -> None:
         await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
         refused = await api.call("GET", f"{PODS}/p/attach?container=main&stdin=true")
     assert refused.status == 400 and "denied the request: no" in refused.value["message"]
+    (asked,) = hook.asked
+    assert (asked["name"], asked["resource"]["resource"], asked["subResource"]) == ("p", "pods", "attach")
+    assert asked["kind"] == {"group": "", "version": "v1", "kind": "PodAttachOptions"}
+    assert asked["object"].items() >= {"kind": "PodAttachOptions", "container": "main", "stdin": True}.items()
+
+
+async def test_a_review_names_the_kind_of_its_subresource_and_ports_as_numbers(api: Api) -> None:
+    await api.made("POST", PODS, pod(nodeName="w1"))
+    deployments = "/apis/apps/v1/namespaces/default/deployments"
+    name = (await api.made("POST", deployments, example("Deployment")))["metadata"]["name"]
+    async with webhook(_deny) as hook:
+        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[EVERYTHING]))
+        await api.call("GET", f"{PODS}/p/portforward?ports=80,81&ports=82&ports=http")
+        await api.call("POST", f"{PODS}/p/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
+        await api.call("PATCH", f"{deployments}/{name}/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
+        await api.call("PATCH", f"{deployments}/{name}/status", {"status": {"replicas": 7}}, content_type=MERGE)
+    assert hook.asked[0]["object"]["ports"] == [80, 81, 82]
+    assert all(each["kind"] == each["requestKind"] for each in hook.asked)
+    assert ["{group}/{version} {kind}".format(**each["kind"]) for each in hook.asked] == [
+        *("/v1 PodPortForwardOptions", "policy/v1 Eviction", "autoscaling/v1 Scale", "apps/v1 Deployment")
+    ]
 
 
 async def test_a_webhook_may_refuse_what_is_asked_of_pods_through_the_proxy(api: Api) -> None:

@@ -44,6 +44,15 @@ async def test_a_webhook_sees_each_write_and_may_warn(api: Api) -> None:
     assert created["resource"] == {"group": "", "version": "v1", "resource": "configmaps"}
 
 
+async def test_a_review_has_the_further_attributes_of_the_user(api: Api) -> None:
+    as_vera = {"impersonate_user": "vera", "impersonate_group": "system:masters", "impersonate_extra_team": "blue"}
+    on_team = [{"name": "team", "expression": "'blue' in request.userInfo.extra['team']"}]
+    async with webhook(_allow) as hook:
+        await api.made("POST", VALIDATING, configuration(hook.client(), matchConditions=on_team))
+        await api.made("POST", CONFIG_MAPS, config_map(), **as_vera)
+    assert [each["userInfo"]["extra"] for each in hook.asked] == [{"team": ["blue"]}]
+
+
 async def test_a_refusal_is_told_as_the_webhook_says_and_asked_for_once(api: Api) -> None:
     async with webhook(_deny) as hook:
         await api.made("POST", VALIDATING, configuration(hook.client()))
