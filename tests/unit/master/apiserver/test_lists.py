@@ -122,6 +122,26 @@ async def test_a_page_whose_snapshot_is_forgotten_is_told_410_and_how_to_see_the
     assert _names(last) == ["z"]
 
 
+@pytest.mark.conformance(
+    "API Chunking, server should support continue listing from the last key even if the original version has been"
+    " compacted away"
+)
+@pytest.mark.xfail(
+    reason="only if nothing is written meanwhile: the rest then has the resourceVersion of the first page",
+    strict=True,
+)
+async def test_the_rest_of_an_expired_list_has_a_newer_version_also_in_an_idle_cluster(
+    autojump_clock: object, api: Api
+) -> None:
+    """Expect what Kubernetes' clients see because its nodes write heartbeats; ours write none."""
+    await _make(api, "a", "b")
+    first = (await api.made("GET", f"{CONFIG_MAPS}?limit=1"))["metadata"]
+    await trio.sleep(limits.LIST_CONTINUE_SECONDS + 5)
+    expired = (await api.call("GET", f"{CONFIG_MAPS}?continue={first['continue']}")).value["metadata"]
+    rest = (await api.call("GET", f"{CONFIG_MAPS}?continue={expired['continue']}")).value["metadata"]
+    assert rest["resourceVersion"] != first["resourceVersion"]
+
+
 @pytest.mark.parametrize(
     "query",
     [

@@ -105,7 +105,7 @@ async def test_fields_select_by_the_version_asked_for(api: Api) -> None:
             await api.made("POST", V2, new("b"))
             await api.made("POST", V2, new("c", "db"))
             await api.made("PATCH", f"{V2}/a", {"spec": {"port": "81"}}, content_type=MERGE)
-            await api.made("DELETE", f"{V2}/b")
+            await api.made("DELETE", f"{by_v2},metadata.name=b")
             assert await one.until(4) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
             assert await two.until(4) == [("ADDED", "a"), ("ADDED", "b"), ("MODIFIED", "a"), ("DELETED", "b")]
         assert [each["metadata"]["name"] for each in (await api.made("GET", by_v2))["items"]] == ["a"]

@@ -25,7 +25,7 @@ KEEP = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
 async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
-    """Return the kinds in the documents of this group, by version."""
+    """Return the kinds in the documents of this group, by version. OpenAPI v2 must have the same."""
     index = (await api.made("GET", "/openapi/v3"))["paths"]
     kinds_by_version = {}
     for place, where in index.items():
@@ -37,6 +37,11 @@ async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
                 for each in schema.get("x-kubernetes-group-version-kind", ())
             }
             kinds_by_version[place.rpartition("/")[2]] = {kind for kind in kinds if kind in ("CronTab", "Box")}
+    prefix = ".".join(reversed(group.split(".")))
+    in_v2 = {name for name in (await api.made("GET", "/openapi/v2"))["definitions"] if name.startswith(prefix)}
+    assert {name for name in in_v2 if not name.endswith("List")} == {
+        f"{prefix}.{name}.{kind}" for name, kinds in kinds_by_version.items() for kind in kinds
+    }
     return kinds_by_version
 
 

@@ -43,6 +43,20 @@ async def test_each_version_shows_what_is_kept_in_one(api: Api) -> None:
     assert answer.warnings == [f'299 - "{GROUP}/v1 CronTab is deprecated"']
 
 
+@pytest.mark.conformance("Custom Resource Definition, watch")
+async def test_a_watch_of_one_custom_object_shows_it_as_its_writers_were_answered(api: Api) -> None:
+    await define(api)
+    async with watching(api, f"{CRONTABS}?fieldSelector=metadata.name=c") as seen:
+        await api.made("POST", CRONTABS, crontab("other"))
+        made = await api.made("POST", CRONTABS, crontab())
+        image = [{"op": "add", "path": "/spec/image", "value": "a"}]
+        patched = await api.made("PATCH", f"{CRONTABS}/c", image, content_type="application/json-patch+json")
+        await api.made("DELETE", CRONTABS)
+        await trio.testing.wait_all_tasks_blocked()
+    assert [event["type"] for event in seen.events] == ["ADDED", "MODIFIED", "DELETED"]
+    assert [event["object"] for event in seen.events[:2]] == [made, patched]
+
+
 async def test_a_watch_shows_its_own_version_also_of_what_went(api: Api) -> None:
     await define(api, definition(version(storage=False), version("v2")))
     async with watching(api, CRONTABS) as one, watching(api, CRONTABS_V2) as two:
