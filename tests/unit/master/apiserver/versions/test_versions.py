@@ -52,9 +52,9 @@ async def test_a_watch_of_one_custom_object_shows_it_as_its_writers_were_answere
         image = [{"op": "add", "path": "/spec/image", "value": "a"}]
         patched = await api.made("PATCH", f"{CRONTABS}/c", image, content_type="application/json-patch+json")
         await api.made("DELETE", CRONTABS)
-        await trio.testing.wait_all_tasks_blocked()
-    assert [event["type"] for event in seen.events] == ["ADDED", "MODIFIED", "DELETED"]
-    assert [event["object"] for event in seen.events[:2]] == [made, patched]
+        events = seen.events  # waiting takes them away
+        assert await seen.until(3) == [("ADDED", "c"), ("MODIFIED", "c"), ("DELETED", "c")]
+    assert [event["object"] for event in events[:2]] == [made, patched]
 
 
 async def test_a_watch_shows_its_own_version_also_of_what_went(api: Api) -> None:
