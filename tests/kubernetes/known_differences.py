@@ -21,17 +21,17 @@ KNOWN = {
     "each server reads its own clock": r"status.lastPhaseTransitionTime is '.*' in Kubernetes, '.*' here",
     "only clients of a removed version read it": r"deprecated.daemonset.template.generation",
     "we count its changes too": r"^HorizontalPodAutoscaler: metadata.generation",
-    "we write down what Kubernetes only acts on": r"scaleDown.stabilizationWindowSeconds is None in Kubernetes",
     "volumes of the old drivers are kept as they were written": r"\.(iscsi|rbd|azureDisk|scaleIO)\.\w+ is .* None here",
     "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
     "empty counts as absent": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
-    "an owner that is named twice stays so": r"^ConfigMap: .*metadata.ownerReferences",
     "a pod that asks for nothing as a whole has its containers' class": r"^Pod: status.qosClass is 'BestEffort'",
     "we warn when an object is made or its spec changes, not at every request": (
         r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata)"
     ),
     "the count of a series is always sent, as the newer group does": r"^Event: series.count is None in Kubernetes, 0",
-    "a headless Service without a selector has the cluster's families only": r"^Service: spec.ipFamil.*(IPv6|Dual)",
+    "a headless Service without a selector has one family unless it asks for two, so that it can get a selector": (
+        r"^Service: spec.ipFamil.*(IPv6|Dual).* in Kubernetes, (\['IPv[46]'\]|'SingleStack') here"
+    ),
     "a certificate has no credential-id here": r"^CertificateSigningRequest: spec.extra",
 }
 _ANY = re.compile("|".join(f"(?:{pattern})" for pattern in KNOWN.values()))

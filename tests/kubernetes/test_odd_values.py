@@ -84,3 +84,25 @@ async def test_a_negative_grace_period_is_one_second(both: Yardstick) -> None:
     answers = await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=-1")
     await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=0")
     assert [each.value["metadata"]["deletionGracePeriodSeconds"] for each in answers] == [1, 1]
+
+
+@pytest.mark.parametrize("policy", ["SingleStack", "PreferDualStack", "RequireDualStack"])
+@pytest.mark.parametrize("family", ["IPv4", "IPv6"])
+async def test_a_headless_service_without_a_selector_may_have_any_family(
+    both: Yardstick, policy: str, family: str
+) -> None:
+    spec = {"clusterIP": "None", "ipFamilyPolicy": policy, "ipFamilies": [family]}
+    theirs, ours = await both.ask("POST", *odd("Service", "spec", spec))
+    assert ours.is_success and ours.value["spec"] == theirs.value["spec"]
+
+
+async def test_an_owner_that_is_named_twice_is_stored_once(both: Yardstick) -> None:
+    path = collection_path(kinds.by_name("ConfigMap"))
+    owner = {"apiVersion": "v1", "kind": "Secret", "name": "a", "uid": "1", "controller": True}
+    other = {**owner, "controller": False}
+    body = {"metadata": {"name": "twice-owned", "ownerReferences": [owner, other, owner]}}
+    for method, place in (("POST", path), ("PUT", f"{path}/twice-owned")):
+        theirs, ours = await both.ask(method, place, body)
+        assert ours.value["metadata"]["ownerReferences"] == [owner, other]
+        assert not unknown_differences("ConfigMap", theirs, ours)
+    await both.ask("DELETE", f"{path}/twice-owned")

@@ -39,6 +39,8 @@ def default_autoscaler(autoscaler: HorizontalPodAutoscaler) -> HorizontalPodAuto
         spec = change(spec, metrics=(cpu,))
     if spec.behavior is not None:
         up, down = scaling_rules(spec.behavior)
+        written = spec.behavior.scale_down or HPAScalingRules()  # Kubernetes acts on this default without storing it
+        down = change(down, stabilization_window_seconds=written.stabilization_window_seconds)
         spec = change(spec, behavior=change(spec.behavior, scale_up=up, scale_down=down))
     return change(autoscaler, spec=spec)
 

@@ -269,6 +269,8 @@ def _families(spec: ServiceSpec, networks: Networks) -> tuple[str, ...]:
         families = families[:1]
     elif len(families) == 1:
         families = (*families, *(other for other in FAMILIES if other not in families))
+    if spec.cluster_ip == HEADLESS and not spec.selector:  # neither it nor its endpoints take an address from here
+        return families
     missing = [family for family in families if family not in networks]
     if missing and policy == "PreferDualStack" and families[0] in networks:
         return families[:1]

@@ -60,7 +60,6 @@ ROLLING = f"{SPEC}.rollingUpdate"
                     "scaleDown": {
                         "policies": [{"periodSeconds": 15, "type": "Percent", "value": 100}],
                         "selectPolicy": "Disabled",
-                        "stabilizationWindowSeconds": 300,
                     },
                     "scaleUp": {
                         "policies": [

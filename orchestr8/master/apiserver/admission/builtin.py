@@ -42,6 +42,7 @@ from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_re
 from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
 from orchestr8.master.apiserver.admission.escalation import check_no_escalation
+from orchestr8.master.apiserver.admission.owners import with_distinct_owners
 from orchestr8.master.apiserver.admission.preconditions import (
     check_not_terminating,
     check_preconditions,
@@ -103,6 +104,8 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
 
 async def check_create(target: ResourceTarget, obj: Any, view: View, context: AdmissionContext) -> Admitted:
     """Check a prepared object and return what a create stores. Raises Forbidden and Invalid."""
+    distinct = with_distinct_owners(obj)
+    obj = distinct.obj
     size_bytes = codec.size(obj)
 
     def check_fields() -> tuple[Cause, ...]:
@@ -111,7 +114,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     causes = await run_in_thread_if_large(size_bytes, check_fields)
     raise_invalid(target, obj.metadata.name, causes)
     request = AdmissionRequest("CREATE", target, None, obj, view, context)
-    warnings = check(request)
+    warnings = (*distinct.warnings, *check(request))
     await check_no_escalation(request)
     if isinstance(obj, Service):
         obj = service_addresses.allocate(obj, view, context.current_ranges(view))
@@ -145,13 +148,15 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
 
 async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, context: AdmissionContext) -> Admitted:
     """Check a prepared update and return what it stores; ``old`` itself when nothing changes. Raises Invalid."""
+    distinct = Admitted(new) if target.subresource else with_distinct_owners(new)
+    new = distinct.obj
     if new == old:
-        return Admitted(old)
+        return Admitted(old, distinct.warnings)
     size_bytes = codec.size(new)
     causes = await run_in_thread_if_large(size_bytes, partial(_check_changed, target.subresource, old, new, size_bytes))
     raise_invalid(target, target.name, causes)
     request = AdmissionRequest("UPDATE", target, old, new, view, context)
-    warnings = check(request)
+    warnings = (*distinct.warnings, *check(request))
     await check_no_escalation(request)
     if isinstance(new, Service) and not target.subresource:
         new = service_addresses.allocate(new, view, context.current_ranges(view))
