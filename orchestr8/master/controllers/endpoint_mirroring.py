@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api import selectors
-from orchestr8.api.meta import ObjectMeta, owner_reference
+from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.network.service import (
     SERVICE_NAME,
     Endpoint,
@@ -54,8 +54,13 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         new = wanted.pop(stored.metadata.name, None)
         if new is None or new.address_type != stored.address_type:
             writes.append(Remove(stored))
-        elif (new.endpoints, new.ports) != (stored.endpoints, stored.ports):
-            writes.append(Update(msgspec.structs.replace(stored, endpoints=new.endpoints, ports=new.ports)))
+        elif (new.endpoints, new.ports, new.metadata.labels) != (
+            stored.endpoints,
+            stored.ports,
+            stored.metadata.labels,
+        ):
+            labelled = with_metadata(stored, labels=new.metadata.labels)
+            writes.append(Update(msgspec.structs.replace(labelled, endpoints=new.endpoints, ports=new.ports)))
     return Plan((*writes, *map(Create, wanted.values())))
 
 
@@ -85,7 +90,7 @@ def _slices(endpoints: Endpoints) -> Iterator[EndpointSlice]:
                     metadata=ObjectMeta(
                         name=f"{meta.name}-mirrored-{number}-{family.lower()}",
                         namespace=meta.namespace,
-                        labels={SERVICE_NAME: meta.name, MANAGED_BY: _MIRROR},
+                        labels={**meta.labels, SERVICE_NAME: meta.name, MANAGED_BY: _MIRROR},
                         owner_references=(owner_reference(endpoints),),
                     ),
                     address_type=family,

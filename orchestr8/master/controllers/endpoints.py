@@ -212,7 +212,7 @@ def _endpoints_writes(service: Service, existing: Endpoints | None, answering: l
             labels=labels,
             annotations=annotations,
         ),
-        subsets=_subsets(shown),
+        subsets=_subsets([each for each in shown if each.ports or not service.spec.ports]),
     )
     if existing is None:
         yield Create(changed)
@@ -223,8 +223,6 @@ def _endpoints_writes(service: Service, existing: Endpoints | None, answering: l
 def _subsets(answering: list[PodEndpoint]) -> tuple[EndpointSubset, ...]:
     groups: dict[Ports, tuple[list[EndpointAddress], list[EndpointAddress]]] = {}
     for each in answering:
-        if not each.ports:
-            continue
         conditions = each.endpoint.conditions
         ready = conditions is not None and bool(conditions.ready)
         if conditions is not None and conditions.terminating and not ready:

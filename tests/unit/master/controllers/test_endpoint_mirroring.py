@@ -56,6 +56,13 @@ def test_slices_follow_what_a_user_writes_changes_and_deletes(world: World) -> N
     assert mirrored(world) == []
 
 
+def test_slices_have_the_labels_of_their_endpoints(world: World) -> None:
+    for tier in ("first", "second"):
+        world.put(with_metadata(world.get(Endpoints, "web"), labels={"tier": tier}))
+        mirrored(world)
+        assert [each.metadata.labels["tier"] for each in world.list(EndpointSlice)] == [tier, tier]
+
+
 def test_what_others_write_slices_for_is_left_alone(world: World) -> None:
     made = world.get(Endpoints, "web")
     world.put(with_metadata(made, labels={endpoint_mirroring.SKIP_MIRROR: "true"}))

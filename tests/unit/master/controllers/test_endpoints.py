@@ -76,6 +76,15 @@ def test_pods_that_finished_have_no_address_or_are_not_selected_are_no_endpoints
     assert len(world.list(EndpointSlice)) == 1
 
 
+def test_a_headless_service_without_ports_has_its_pods_addresses():
+    world = World()
+    world.put(service(cluster_ip="None", ports=()))
+    ready = running(world, "a")
+    settle(world)
+    (subset,) = world.get(Endpoints, "web").subsets
+    assert ([each.ip for each in subset.addresses], subset.ports) == ([ready.status.pod_ip], ())
+
+
 def test_not_ready_addresses_are_published_when_the_service_asks_for_it():
     world = World()
     world.put(service(publish_not_ready_addresses=True))
