@@ -131,8 +131,8 @@ def pod_field(pod: Pod, selector: ObjectFieldSelector, *, pod_ips: tuple[str, ..
 def resource_field(
     pod: Pod, container: Container, selector: ResourceFieldSelector, allocatable: Mapping[str, str]
 ) -> str:
-    """Return ``limits.cpu`` and the like in units of the divisor, rounded up; an absent limit is what the node can
-    give."""
+    """Return ``limits.cpu`` and the like in units of the divisor, rounded up; an absent limit is the pod's, or else
+    what the node can give."""
     if selector.container_name and selector.container_name != container.name:
         everyone = pod.spec.init_and_main_containers
         named = next((other for other in everyone if other.name == selector.container_name), None)
@@ -144,7 +144,8 @@ def resource_field(
     amounts = {"limits": resources.limits, "requests": resources.requests}.get(group, {}) if resources else {}
     text = amounts.get(name) or (resources.limits.get(name) if resources and group == "requests" else None)
     if text is None:
-        text = allocatable.get(name, "0") if group == "limits" else "0"
+        whole = pod.spec.resources.limits if pod.spec.resources is not None else {}
+        text = {**allocatable, **whole}.get(name, "0") if group == "limits" else "0"
     divisor = quantity.parse(selector.divisor or "1") or Fraction(1)
     return str(ceil(quantity.parse(text) / divisor))
 

@@ -108,11 +108,17 @@ def requests(pod: Pod, sizes: AllocatedResources) -> dict[str, int]:
     return amounts | {resource: _amount(resource, whole[resource]) for resource in RESIZABLE if resource in whole}
 
 
-def needs_restart(container: Container, applied: ResourceRequirements) -> bool:
-    """Return whether one of the changed resources says that the container must be started again for it."""
-    resources = container.resources or ResourceRequirements()
+def needs_restart(pod: Pod, container: Container, applied: ResourceRequirements, bounds: ResourceRequirements) -> bool:
+    """Return whether one of the changed resources says that the container must be started again for it. Where it has no
+    limit of its own, the pod's counts."""
+    before = _with_limits_of(bounds, applied)
+    after = _with_limits_of(pod.spec.resources or ResourceRequirements(), container.resources or ResourceRequirements())
     policies = {policy.resource_name: policy.restart_policy for policy in container.resize_policy}
-    return any(policies.get(name) == "RestartContainer" and _differs(name, resources, applied) for name in RESIZABLE)
+    return any(policies.get(name) == "RestartContainer" and _differs(name, before, after) for name in RESIZABLE)
+
+
+def _with_limits_of(whole: ResourceRequirements, own: ResourceRequirements) -> ResourceRequirements:
+    return msgspec.structs.replace(own, limits=whole.limits | own.limits)
 
 
 def is_outdated(pod: Pod, container: Container, applied: ResourceRequirements, bounds: ResourceRequirements) -> bool:

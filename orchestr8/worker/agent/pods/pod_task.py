@@ -24,7 +24,7 @@ from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
 from orchestr8.worker.agent.pods.probes import ContainerProbes, run_handler
 from orchestr8.worker.agent.pods.status import new_backoffs, pod_status
-from orchestr8.worker.agent.volumes.content import follows_pod_metadata
+from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
 from orchestr8.worker.runtime.base import LABEL_POD_IP, ContainerPhase, Sandbox
 
@@ -106,9 +106,8 @@ class PodTask:
         before = self.pod.metadata
         self._forget_images(self.pod, pod)
         self._desired = msgspec.structs.replace(self._desired, pod=pod)
-        metadata_changed = (pod.metadata.labels, pod.metadata.annotations) != (before.labels, before.annotations)
-        if metadata_changed and follows_pod_metadata(pod):
-            self.configuration_changed()
+        if (pod.metadata.labels, pod.metadata.annotations) != (before.labels, before.annotations):
+            self._observed = self._observed.with_configuration(follows=follows_pod_fields(pod))
         if pod.metadata.deletion_timestamp is not None:
             latest = termination.serves_at_most_until(self._context.clock.monotonic_seconds(), sync.grace_seconds(pod))
             self._serving_until = latest if self._desired.stop_deadline is None else min(self._serving_until, latest)
@@ -135,6 +134,8 @@ class PodTask:
         """Allocate what the pod asks for by now, if the node has it beside the ``others``."""
         decided = allocation.decide_resize(self.pod, self._allocated, others, allocatable)
         pending = (decided.reason, decided.message) if decided.reason else None
+        if decided.allocated != self._allocated:
+            self._observed = self._observed.with_configuration(follows=follows_pod_fields(self.pod))
         if decided.allocated != self._allocated or pending != self._observed.resize_pending:
             self._allocated = decided.allocated
             self._observed = msgspec.structs.replace(self._observed, resize_pending=pending, resize_problems={})

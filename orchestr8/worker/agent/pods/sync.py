@@ -140,7 +140,7 @@ def _resize_step(
         due = allocation.is_outdated(pod, container, applied, observed.applied_to_pod[state.id])
     if not due or _is_backing_off(observed.resize_problems.get(container.name), now):
         return None
-    if applied is not None and allocation.needs_restart(container, applied):
+    if applied is not None and allocation.needs_restart(pod, container, applied, observed.applied_to_pod[state.id]):
         deadline = now + pods_grace_seconds(pod)
         why = f"Container {container.name} resize requires restart"
         return StopContainer(container=container.name, container_id=state.id, deadline=deadline, why=why, again=True)

@@ -77,8 +77,8 @@ def is_generated(volume: Volume) -> bool:
     return any(source is not None for source in sources)
 
 
-def follows_pod_metadata(pod: Pod) -> bool:
-    """Return whether any file follows the pod's own labels and annotations."""
+def follows_pod_fields(pod: Pod) -> bool:
+    """Return whether any file follows the pod's own labels, annotations or resources."""
     return any(
         volume.downward_api is not None
         or (volume.projected is not None and any(each.downward_api is not None for each in volume.projected.sources))

@@ -6,15 +6,20 @@ from typing import Any
 
 import msgspec
 import pytest
+import trio
 from trio.testing import MockClock
 
 from orchestr8.api.pods.pod import (
     ContainerResizePolicy,
     ContainerStatus,
+    DownwardAPIVolumeFile,
+    DownwardAPIVolumeSource,
     Pod,
     PodCondition,
     PodStatus,
+    ResourceFieldSelector,
     ResourceRequirements,
+    Volume,
 )
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.container_spec import limits_of, oom_score
@@ -192,6 +197,41 @@ async def test_a_resource_whose_change_needs_a_restart_restarts_the_container(au
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 1 and w.cluster.ready("uid-web"))
         (running,) = await w.running("uid-web")
         assert w.runtime.limits(running.id).memory_bytes == 2 * GIB
+
+
+async def test_a_container_without_a_limit_is_restarted_for_its_pods_if_it_says_so(autojump_clock: MockClock) -> None:
+    policy = (ContainerResizePolicy(resource_name="memory", restart_policy="RestartContainer"),)
+    containers = (
+        container("free", resize_policy=policy),
+        container("sized", resources=size(), resize_policy=policy),
+        container("easy"),
+    )
+    async with world() as w:
+        for whole, restarts in ((size("1", "2Gi"), 0), (size("2", "2Gi"), 0), (size("2", "3Gi"), 1)):
+            w.cluster.put(pod(containers=containers, resources=whole))
+            await trio.sleep(60)
+            status = w.cluster.statuses["uid-web"]
+            assert status.is_ready and status.resources == whole
+            assert [each.restart_count for each in status.container_statuses] == [restarts, 0, 0]
+
+
+async def test_files_that_tell_of_limits_follow_a_resize(autojump_clock: MockClock) -> None:
+    """A container without a limit is told the pod's."""
+    items = tuple(
+        DownwardAPIVolumeFile(
+            path=name,
+            resource_field_ref=ResourceFieldSelector(container_name=name, resource="limits.memory", divisor="1Gi"),
+        )
+        for name in ("sized", "free")
+    )
+    volumes = (Volume(name="self", downward_api=DownwardAPIVolumeSource(items=items)),)
+    async with world() as w:
+        for own, whole in ((1, 3), (2, 4)):
+            containers = (container("sized", resources=size(memory=f"{own}Gi")), container("free"))
+            w.cluster.put(pod(containers=containers, volumes=volumes, resources=size("1", f"{whole}Gi")))
+            await trio.sleep(60)
+            files = w.host.files["uid-web", "self"]
+            assert {name: int(file.data) for name, file in files.items()} == {"sized": own, "free": whole}
 
 
 async def test_a_job_is_started_again_for_other_resources_although_it_ended_well(autojump_clock: MockClock) -> None:

@@ -271,9 +271,6 @@ def test_a_volume_for_one_pod_alone_is_refused_to_a_second_pod_of_this_node() ->
         plan.plan(first, known, {}, prepared=["2"])
 
 
-@pytest.mark.conformance(
-    "VolumeSubpathEnvExpansion, subpath with absolute path", "VolumeSubpathEnvExpansion, subpath with backticks"
-)
 def test_a_variable_in_a_sub_path_must_be_known() -> None:
     mount = VolumeMount(name="v", mount_path="/v", sub_path_expr="$(POD)/logs")
     (resolved,) = resolve_mounts(pod(), container(volume_mounts=(mount,)), {"v": "/host/v"}, {"POD": "web-0"})
