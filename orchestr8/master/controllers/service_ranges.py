@@ -58,7 +58,7 @@ class ServiceRanges(msgspec.Struct, frozen=True):
     cluster_cidr: str
 
     @classmethod
-    def parse(cls, service_cidr: str, node_port_range: str, cluster_cidr: str = "10.70.0.0/16") -> ServiceRanges:
+    def parse(cls, service_cidr: str, node_port_range: str, cluster_cidr: str) -> ServiceRanges:
         """Parse the settings' text: ``10.96.0.0/16`` and ``30000-32767``. Raises ValueError."""
         first, _, last = node_port_range.partition("-")
         return cls({"IPv4": IPv4Network(service_cidr)}, int(first), int(last), cluster_cidr)

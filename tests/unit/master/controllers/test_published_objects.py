@@ -20,7 +20,7 @@ from orchestr8.store.state import State
 from tests.unit.api.valid_objects import good
 from tests.unit.master.controllers.cluster import World, key
 
-RANGES = ServiceRanges.parse("10.96.0.0/16", "30000-32767")
+RANGES = ServiceRanges.parse("10.96.0.0/16", "30000-32767", "10.70.0.0/16")
 
 
 def follow(world: World, controller: Any, since: int, *arguments: Any) -> None:
