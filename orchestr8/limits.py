@@ -104,6 +104,7 @@ ELECTION_SECONDS_MAX = 2.0
 APPEND_PERIOD_SECONDS = 0.2
 APPEND_PERIOD_IDLE_SECONDS = 0.45  # while nothing is written, so that an idle leader wakes up less than half as often
 COMMIT_NOTICE_DELAY_SECONDS = 0.002  # a new commit index waits so long for an entry to be sent with
+FOLLOWER_LAG_SECONDS = 0.01  # entries gather so long for a follower that a busy leader's majority does not need
 LEADER_FALLBACK_SECONDS = 2.0  # a leader that hears from no majority for this long steps down
 RAFT_PEER_QUEUE_MESSAGES = 2_000  # full: the peer is disconnected and catches up anew
 COMMANDS_IN_TICK = 4

@@ -12,6 +12,7 @@ an error out of a tick end the process: the caller sees them raised here.
 from __future__ import annotations
 
 import errno
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import InitVar, dataclass, field
@@ -34,7 +35,7 @@ from orchestr8.raft.watch import IndexWaiters, Signal, TopicWaiters
 from orchestr8.store.state import State
 
 _DISK_FULL_PAUSE_SECONDS = 1.0
-_APPLY_DELAY_SECONDS = 0.002  # the longest that a follower puts off applying for the sake of an acknowledgement
+_TIMER_SLACK_SECONDS = 0.5  # a timer that is further away is not put off: the next message comes before it
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -82,6 +83,7 @@ class Driver:
     _capacity_freed: Signal = field(default_factory=Signal)
     _has_input: bool = True  # something came in that no round has handled
     _flushed: bool = False
+    _owes_tick: bool = False  # the last round left applying to the one after the journal is durable
     _failure: BaseException | None = None
     _nursery: trio.Nursery | None = None  # while ``run`` runs
     _timer: trio.CancelScope = field(default_factory=trio.CancelScope)  # ends at the replica's next deadline
@@ -248,23 +250,27 @@ class Driver:
             self._hand_over_entries()
         if self._proposals:
             self._hand_over_batches()
-        # A follower applies after it has acknowledged what has just come, unless its own callers wait.
+        # A follower applies after it has acknowledged what has just come, unless its own callers wait. If the disk
+        # hangs, the next message or the timer brings a round that cannot append, and applies.
         may_append = self._writer_is_idle and self._begun is None
         applies_later = may_append and replica.journal.dirty and not self.applied and replica.follows
         if not applies_later:
             replica.tick(now)
+        self._send_messages()  # first: the way over a follower's disk is the longer one
         if replica.journal.dirty:
             if may_append and not replica.journal.segment_is_full:
                 self._begun = self._begin_append()  # now, not only when the writing task gets its turn
             self._dirty.set()
-        self._send_messages()
         for peer in replica.take_snapshot_requests():
             self.send_snapshot(peer, nursery)
         self._report_progress()
         self.snapshots.write_if_due(nursery)
-        wake = max(replica.next_wake(), now + _APPLY_DELAY_SECONDS) if applies_later else replica.next_wake()
-        if wake != self._timer.deadline:
-            self._timer.deadline = wake
+        self._owes_tick = applies_later
+        timer = self._timer.deadline
+        if not applies_later or timer == math.inf:
+            wake = now + _TIMER_SLACK_SECONDS if applies_later else replica.next_wake()
+            if wake < timer or timer < min(wake, now + _TIMER_SLACK_SECONDS):
+                self._timer.deadline = wake
 
     def _send_messages(self) -> None:
         if messages := self.replica.take_messages():
@@ -337,7 +343,8 @@ class Driver:
                 await faultpoints.reach("before_journal_sync", self.replica.me)
                 began = trio.current_time()
                 await end_of_append()
-                self.on_sync(trio.current_time() - began, trio.current_time())
+                now = trio.current_time()
+                self.on_sync(now - began, now)
                 await faultpoints.reach("after_sync_before_ack", self.replica.me)
             except SyncFailed:
                 raise
@@ -350,7 +357,7 @@ class Driver:
             self._note_disk("")
             journal.block_flushed()
             self._flushed = True
-            if self.replica.waits_for_disk:
+            if self._owes_tick or self.replica.waits_for_disk:
                 self.run_round_now()
 
     def _begin_append(self) -> Callable[[], Awaitable[None]]:

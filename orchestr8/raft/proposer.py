@@ -93,11 +93,12 @@ class LocalProposer:
         """
         self._transport.check_is_member(peer)
         commands = msgspec.convert(params, ForwardedCommands).commands
-        self._driver.replica.forwarded_proposals += 1
+        waiting = self._driver.replica.pacing.waiting
+        waiting.append(peer.short_name)
         try:
             answers = await self.commit_all(commands)
         finally:
-            self._driver.replica.forwarded_proposals -= 1
+            waiting.remove(peer.short_name)
         await faultpoints.reach("before_forwarded_answer", self._node_id)
         return msgspec.to_builtins(answers)
 
@@ -142,7 +143,12 @@ class LocalProposer:
 
     async def serve_read_index(self, peer: RpcPeer, _params: Any) -> int:
         self._transport.check_is_member(peer)
-        return await self.read_index()
+        waiting = self._driver.replica.pacing.waiting
+        waiting.append(peer.short_name)
+        try:
+            return await self.read_index()
+        finally:
+            waiting.remove(peer.short_name)
 
     def take_slots(self, count: int) -> None:
         """Reserve ``count`` of the limits.PROPOSALS_IN_FLIGHT slots for writes, or raise TooManyRequests at once."""

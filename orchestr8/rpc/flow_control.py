@@ -38,6 +38,7 @@ TRANSITIONS: dict[tuple[StreamState, StreamAction], StreamState] = {
     (StreamState.REMOTE_EOF, StreamAction.SEND): StreamState.REMOTE_EOF,
     (StreamState.REMOTE_EOF, StreamAction.SEND_EOF): StreamState.BOTH_EOF,
 }
+_OPEN = StreamState.OPEN  # messages leave it as it is, and need no look into the table
 
 
 class StreamHalves:
@@ -63,7 +64,8 @@ class StreamHalves:
     def sent(self, size_bytes: int) -> None:
         if not self.window_open:
             raise LocalProtocolError("a message was sent although the stream's window is closed")
-        self._step(StreamAction.SEND, LocalProtocolError)
+        if self.state is not _OPEN:
+            self._step(StreamAction.SEND, LocalProtocolError)
         self._may_send_messages -= 1
         self._may_send_bytes -= size_bytes
 
@@ -73,7 +75,8 @@ class StreamHalves:
     def received(self, size_bytes: int) -> None:
         if self._may_receive_messages <= 0 or self._may_receive_bytes <= 0:
             raise RemoteProtocolError("more messages came than the stream's window allows")
-        self._step(StreamAction.RECEIVE, RemoteProtocolError)
+        if self.state is not _OPEN:
+            self._step(StreamAction.RECEIVE, RemoteProtocolError)
         self._may_receive_messages -= 1
         self._may_receive_bytes -= size_bytes
 

@@ -152,7 +152,7 @@ def encode(value: Any, frame_bytes: int = limits.RPC_FRAME_BYTES) -> bytes:
         raise LimitExceeded(
             f"a message of {len(body)} bytes is more than a frame holds ({frame_bytes}): send it in pieces"
         )
-    if _too_deep(value):
+    if _may_be_deep(body) and _too_deep(value):
         raise LocalProtocolError(f"this value is nested deeper than {limits.RPC_MAX_DEPTH} levels")
     return _LENGTH.pack(len(body)) + body
 
@@ -238,7 +238,7 @@ def _refuse_extension(code: int, data: bytes) -> Any:
     raise ValueError(f"extension type {code} is not allowed")
 
 
-def _may_be_deep(body: memoryview) -> bool:
+def _may_be_deep(body: bytes | memoryview) -> bool:
     """Tell whether a frame is worth a walk. Each container begins with one of a few bytes, and most frames have few."""
     return len(body) > _COUNTED_BYTES or len(bytes(body).translate(None, _NO_CONTAINER)) >= limits.RPC_MAX_DEPTH
 

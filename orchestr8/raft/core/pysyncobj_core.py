@@ -50,6 +50,7 @@ _FIELDS = (
     "transferInProgress",
     "otherNodes",
     "readonlyNodes",
+    "connectedNodes",
 )
 _METHODS = (
     "generateRaftTimeout",
@@ -213,7 +214,7 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         self._members: dict[str, RaftNode] = {}
         self._wire = _Transport(outlet)
         self.snapshot_requests: set[str] = set()
-        self.last_sent = (0, 0)  # last and commit index when entries were last sent
+        self.last_sent = (0, 0)  # last and commit index when entries were last sent to all
         conf = SyncObjConf(
             autoTick=False,
             raftMinTimeout=limits.ELECTION_SECONDS_MIN,
@@ -232,6 +233,7 @@ class RaftCore(SyncObj):  # type: ignore[misc]
             journalFile=journal,
         )
         super().__init__(RaftNode(me), [], conf, transport=self._wire)
+        self._SyncObj__connectedNodes: set[RaftNode]
         self._SyncObj__serializer = _SnapshotRequests(self)
         self.applied_index = applied_index
         self.commit_index = applied_index
@@ -317,6 +319,15 @@ class RaftCore(SyncObj):  # type: ignore[misc]
     def send_append(self) -> None:
         """Send every connected peer the entries it lacks, and the commit index."""
         self._SyncObj__sendAppendEntries()
+
+    def send_append_to(self, peers: Iterable[str]) -> None:
+        """Send them only to these connected peers. The library takes the others for unreachable meanwhile."""
+        connected = self._SyncObj__connectedNodes
+        self._SyncObj__connectedNodes = {self._members[peer] for peer in peers}
+        try:
+            super()._SyncObj__sendAppendEntries()
+        finally:
+            self._SyncObj__connectedNodes = connected
 
     # -- what the replica does ---------------------------------------------------------------------------
     def set_members(self, voters: Iterable[str], learners: Iterable[str], renewed: Iterable[str]) -> None:

@@ -22,6 +22,7 @@ from orchestr8.raft.core.durability import HeldMessages, LogEnds
 from orchestr8.raft.core.election import Election
 from orchestr8.raft.core.guard import Guard
 from orchestr8.raft.core.messages import Message
+from orchestr8.raft.core.pacing import Pacing
 from orchestr8.raft.core.proposals import NotApplied, OutcomeCallback, PendingProposals
 from orchestr8.raft.core.read_index import ReadCallback, ReadIndex
 from orchestr8.raft.core.replica_status import ReplicaStatus
@@ -86,8 +87,7 @@ class Replica(ReplicaStatus):
         self._out: list[tuple[str, Message]] = []
         self._leading_term: int | None = None
         self._transfer_campaign = False
-        self._send_commit_by = float("inf")
-        self.forwarded_proposals = 0  # proposals forwarded by peers, which answer them once they have applied them
+        self.pacing = Pacing(self.core)
         self._members = Members()
         self._members_version = -1
         self._update_members()
@@ -201,28 +201,14 @@ class Replica(ReplicaStatus):
             self.core.transfer_in_progress = False
             self.core.election_deadline = now + limits.APPEND_PERIOD_SECONDS
         if self.core.leads():
-            self._send_entries(now)  # before the new members count: a removed one learns of it from the entry itself
+            # Before the new members count: a removed one learns of it from the entry itself.
+            self.pacing.send(self.connected, now, to_all=self._members_version != self.journal.members.version)
         self._update_members()
         if self.core.leads() and not self.is_voter and self.core.commit_index >= self.members_index:
             self.transfer_leadership()  # it led only until its own removal was committed (thesis, 4.2.2)
         self._update_role()
         if self.is_idle and self.core.next_append() == now + limits.APPEND_PERIOD_SECONDS:
             self.core.postpone_append(now + limits.APPEND_PERIOD_IDLE_SECONDS)
-
-    def _send_entries(self, now: float) -> None:
-        """Send each peer one message for all that this round appended.
-
-        A new commit index alone waits for the next entry, unless a peer has a client waiting for it or no entry comes
-        soon. Otherwise every write would cost each peer two messages and two answers.
-        """
-        last, commit = self.core.last_sent
-        if self.core.commit_index > commit and not self.forwarded_proposals:
-            self._send_commit_by = min(self._send_commit_by, now + limits.COMMIT_NOTICE_DELAY_SECONDS)
-        overdue = self.core.commit_index > commit and (self.forwarded_proposals or now >= self._send_commit_by)
-        if self.journal.last_index > last or overdue:
-            self.core.send_append()
-        if self.core.last_sent[1] == self.core.commit_index:
-            self._send_commit_by = float("inf")
 
     def transfer_leadership(self, avoid: Collection[str] = ()) -> str | None:
         """Ask the peer with the newest log to campaign at once, and return its name.
@@ -361,6 +347,7 @@ class Replica(ReplicaStatus):
         counted = self.voting_peers if self.is_voter else (*self.voting_peers, pysyncobj_core.ABSENT_VOTER)
         self.core.set_members(counted, self._members.learners, renewed)
         self.election.voters = self.read_index.voters = counted
+        self.pacing.set_voters(self.voting_peers, (len(counted) + 1) // 2)
         self._transferring -= {*renewed, *(before.members.keys() - current.keys())}
         if self._is_alone and not self.core.leads():
             self.core.election_deadline = 0.0

@@ -11,6 +11,7 @@ from orchestr8 import limits
 from orchestr8.raft.core.durability import HeldMessages, LogEnds
 from orchestr8.raft.core.election import Election
 from orchestr8.raft.core.messages import Message
+from orchestr8.raft.core.pacing import Pacing
 from orchestr8.raft.core.proposals import PendingProposals
 from orchestr8.raft.core.pysyncobj_core import RaftCore
 from orchestr8.raft.core.read_index import ReadIndex
@@ -33,13 +34,13 @@ class ReplicaStatus:
     held_messages: HeldMessages
     log_ends: LogEnds
     read_index: ReadIndex
+    pacing: Pacing
     may_have_lost_data: bool
     peers: tuple[str, ...]  # the other members
     voting_peers: tuple[str, ...]
     _members: Members
     _proposals: PendingProposals
     _ids_when_connected: dict[str, str]
-    _send_commit_by: float
 
     @property
     def members(self) -> Members:
@@ -166,7 +167,7 @@ class ReplicaStatus:
         if not self.peers and self._is_alone:
             return float("inf") if self.core.leads() else self.core.election_deadline
         if self.core.leads():
-            return min(self.core.next_append(), self.read_index.next_wake(), self._send_commit_by) + _EPSILON_SECONDS
+            return min(self.core.next_append(), self.read_index.next_wake(), self.pacing.due_at) + _EPSILON_SECONDS
         return self.core.election_deadline + _EPSILON_SECONDS
 
     def _may_lead(self, candidate: Message) -> bool:

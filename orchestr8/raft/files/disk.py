@@ -10,19 +10,16 @@ a pool for each write would cost a single writer more than its fdatasync.
 from __future__ import annotations
 
 import os
-import queue
-import threading
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
-import outcome
 import trio
 
 from orchestr8.raft import faultpoints
+from orchestr8.raft.files.worker_thread import WorkerThread
 
 UNFINISHED = ".new"
-T = TypeVar("T")
 
 
 class DiskSpace(NamedTuple):
@@ -103,7 +100,7 @@ class FolderDisk:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._open: tuple[str, int] | None = None  # the file that append writes to
-        self._threads = {"append": _WorkerThread("raft-journal"), "bulk": _WorkerThread("raft-files")}
+        self._threads = {"append": WorkerThread("raft-journal"), "bulk": WorkerThread("raft-files")}
 
     async def __aenter__(self) -> FolderDisk:
         for thread in self._threads.values():
@@ -249,61 +246,3 @@ def _sync(verb: Callable[[int], None], descriptor: int) -> None:
         raise SyncFailed(
             error.errno, f"{verb.__name__} failed: {error.strerror}; the disk can no longer be trusted"
         ) from error
-
-
-class _WorkerThread:
-    """Run one piece of work after another in a thread of its own.
-
-    Work that has begun is never cut short by a cancel.
-    """
-
-    def __init__(self, name: str) -> None:
-        self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
-        self._thread = threading.Thread(target=self._loop, name=name, daemon=True)
-
-    def start(self) -> None:
-        self._thread.start()
-
-    def stop(self) -> None:
-        self._work.put(None)
-        self._thread.join()
-
-    async def run(self, work: Callable[[], T]) -> T:
-        return await self.begin(work)()
-
-    def begin(self, work: Callable[[], T]) -> Callable[[], Awaitable[T]]:
-        token = trio.lowlevel.current_trio_token()
-        pending = _PendingResult()
-
-        def in_thread() -> None:
-            result = outcome.capture(work)
-            token.run_sync_soon(pending.settle, result)
-
-        self._work.put(in_thread)
-        return pending.wait
-
-    def _loop(self) -> None:
-        while (work := self._work.get()) is not None:
-            work()
-
-
-class _PendingResult:
-    """Hand the result of work in a thread to the task that waits for it."""
-
-    def __init__(self) -> None:
-        self._result: outcome.Outcome[Any] | None = None
-        self._task: trio.lowlevel.Task | None = None
-
-    def settle(self, result: outcome.Outcome[Any]) -> None:
-        self._result = result
-        if self._task is not None:
-            trio.lowlevel.reschedule(self._task, result)
-
-    async def wait(self) -> Any:
-        def refuse(_: Any) -> trio.lowlevel.Abort:
-            return trio.lowlevel.Abort.FAILED
-
-        if self._result is not None:
-            return self._result.unwrap()
-        self._task = trio.lowlevel.current_task()
-        return await trio.lowlevel.wait_task_rescheduled(refuse)

@@ -1,0 +1,99 @@
+"""Test whom a busy leader sends its entries and commits to, and that nobody is left behind."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8 import limits
+from tests.unit.raft.manual_masters import ManualMasters
+
+_SOON_SECONDS = limits.FOLLOWER_LAG_SECONDS / 50
+_AT_THE_LATEST_SECONDS = limits.FOLLOWER_LAG_SECONDS + limits.COMMIT_NOTICE_DELAY_SECONDS + 0.001
+
+
+def _acknowledge(masters, *followers):
+    for name in followers:
+        masters.deliver("a", name)
+        masters.flush(name)
+        masters.tick(name)
+        masters.deliver(name, "a")
+    masters.flush("a")
+    masters.tick("a", _SOON_SECONDS)
+
+
+def _addressed(masters):
+    return "".join(name for name in masters.names[1:] if masters.wire["a", name])
+
+
+def _busy(names="abc", quickest="c"):
+    """Return masters whose leader a has just committed an entry that followed a pause, with ``quickest``."""
+    masters = ManualMasters(names)
+    masters.elect("a")
+    masters.settle(rounds=20)
+    masters.propose("a", "first")
+    assert _addressed(masters) == names[1:]
+    _acknowledge(masters, *quickest)
+    _acknowledge(masters, *names[1:])
+    assert masters["a"].applied_index == masters["a"].journal.last_index
+    assert not _addressed(masters)
+    return masters
+
+
+@pytest.mark.parametrize(("names", "quickest"), [("ab", "b"), ("abc", "c"), ("abcd", "bd"), ("abcde", "ce")])
+def test_an_entry_that_follows_closely_goes_to_those_that_made_the_last_majority(names, quickest):
+    masters = _busy(names, quickest)
+    masters.propose("a", "second")
+    assert _addressed(masters) == quickest
+    _acknowledge(masters, *quickest)
+    assert masters.applied("a", "second")
+
+
+def test_the_other_follower_gets_all_in_one_message_and_then_the_leader_is_idle():
+    masters = _busy()
+    for name in ("second", "third", "fourth"):
+        masters.propose("a", name)
+        _acknowledge(masters, "c")
+    assert not masters["a"].is_idle
+    assert masters["a"].next_wake() <= masters.now + _AT_THE_LATEST_SECONDS
+    masters.tick("a", masters["a"].next_wake() - masters.now)
+    assert [len(message["entries"]) for message in masters.wire["a", "b"]] == [3]
+    _acknowledge(masters, "b", "c")
+    assert masters.applied("b", "fourth") and masters.applied("c", "fourth")
+    assert masters["a"].is_idle
+
+
+def test_writes_without_a_pause_reach_the_other_follower_once_in_each_period():
+    masters = _busy()
+    for number in range(250):  # five times the lag
+        masters.propose("a", f"entry-{number}")
+        _acknowledge(masters, "c")
+    assert len(masters.wire["a", "b"]) == 5
+
+
+def test_when_the_quickest_stalls_the_other_makes_the_majority_and_takes_its_place():
+    masters = _busy()
+    masters.propose("a", "second")
+    masters.tick("a", masters["a"].next_wake() - masters.now)
+    _acknowledge(masters, "b")
+    assert masters.applied("a", "second")
+    masters.lose("ac")
+    masters.propose("a", "fourth")
+    assert _addressed(masters) == "b"
+
+
+def test_a_follower_that_is_not_connected_is_not_counted_on():
+    masters = _busy()
+    masters["a"].disconnect("c", masters.now)
+    masters.propose("a", "second")
+    assert _addressed(masters) == "b"
+
+
+def test_a_follower_whose_client_waits_is_told_of_the_commit_at_once_and_once():
+    masters = _busy()
+    masters.propose("a", "second")
+    masters["a"].pacing.waiting.append("b")
+    _acknowledge(masters, "c")
+    assert _addressed(masters) == "b"
+    _acknowledge(masters, "b")
+    assert masters.applied("b", "second")
+    assert not _addressed(masters)
