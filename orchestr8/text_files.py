@@ -10,14 +10,14 @@ import codecs
 import re
 
 _MARK = "\ufeff"
-_STRAY_MARKS = re.compile(f"^{_MARK}+", re.MULTILINE)
+_STRAY_MARKS = f"(?m)^{_MARK}+"
 _SLIPS = (
-    (re.compile(r"^```", re.MULTILINE), "``` is Markdown's mark around code: take these lines out"),
+    (r"^```", "``` is Markdown's mark around code: take these lines out"),
     (
-        re.compile(r"""^[ \t-]*+(?:["'\w./-]++[^\S\n]*+[:=][ \t-]*+)?(?=[^\S\n\t ])""", re.MULTILINE),
+        r"""^[ \t-]*+(?:["'\w./-]++[^\S\n]*+[:=][ \t-]*+)?(?=[^\S\n\t ])""",
         "a space that only looks like one, as web pages have them: type it anew",
     ),
-    (re.compile(r"^[^#=\n]*=\s*[\u2018-\u201f]", re.MULTILINE), "quotation marks as in a book: use straight ones"),
+    (r"^[^#=\n]*=\s*[\u2018-\u201f]", "quotation marks as in a book: use straight ones"),
 )
 
 
@@ -29,7 +29,7 @@ def decode(data: bytes) -> str:
     text = _text(data)
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
-    return _STRAY_MARKS.sub("", text) if _MARK in text else text
+    return re.sub(_STRAY_MARKS, "", text) if _MARK in text else text
 
 
 def likely_mistake(text: str) -> tuple[int, str] | None:
@@ -38,7 +38,7 @@ def likely_mistake(text: str) -> tuple[int, str] | None:
     Ask this when a text cannot be read: web pages and word processors replace spaces and quotation marks.
     """
     for pattern, remedy in _SLIPS:
-        if match := pattern.search(text):
+        if match := re.search(pattern, text, re.MULTILINE):
             return text.count("\n", 0, match.end()) + 1, remedy
     return None
 

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from orchestr8.client.manifests import Manifest
 
 F = TypeVar("F", bound=Callable[..., Any])
-_STEP = re.compile(r"\[|[^.\[\]]+(?=[.\[]|\Z)")  # a step of spec.containers[0].image: an item, or a field's name
-_UNKNOWN = re.compile(r"\.(\S+): field not declared in schema")
-_TYPE = re.compile(r"(\S+): expected ([\w ]+), got (\w+)")
+_STEP = r"\[|[^.\[\]]+(?=[.\[]|\Z)"  # a step of spec.containers[0].image: an item, or a field's name
+_UNKNOWN = r"\.(\S+): field not declared in schema"
+_TYPE = r"(\S+): expected ([\w ]+), got (\w+)"
 _QUOTED = {
     "integer": "a number, without quotes",
     "number": "a number, without quotes",
@@ -133,10 +133,10 @@ def _name_kubectl(context: click.Context, _: click.Parameter, folder: str | None
 def explain_message(document: dict[str, Any], message: str) -> str:
     """Explain unknown fields and wrong types in plain words. Any other ``message`` is returned as it is."""
     explanations = []
-    for path in _UNKNOWN.findall(message):
+    for path in re.findall(_UNKNOWN, message):
         similar = nearest_field(document, path)
         explanations.append(f'unknown field "{path}"' + (f", did you mean {similar}?" if similar else ""))
-    for path, expected, got in _TYPE.findall(message):
+    for path, expected, got in re.findall(_TYPE, message):
         if expected == "string" and got in _QUOTED:
             explanations.append(f"{path} must be text: put it in quotes")
         elif got == "string" and expected in _QUOTED:
@@ -162,7 +162,7 @@ def nearest_field(document: dict[str, Any], path: str) -> str:
     from orchestr8.api.shape import Shape, members
 
     shape: Shape | None = Shape(form="object", cls=kinds.model_of(document))
-    *parents, name = _STEP.findall(path)
+    *parents, name = re.findall(_STEP, path)
     for step in parents:
         if shape is None:
             return ""

@@ -1,4 +1,4 @@
-"""Send requests to the API servers of a cluster, blocking, with http.client and ssl.
+"""Send requests to the API servers of a cluster, blocking.
 
 A command keeps one connection. When a server cannot be reached, the next master is tried. A request that may have been
 carried out is sent again only if it is a read.
@@ -6,9 +6,7 @@ carried out is sent again only if it is a read.
 
 from __future__ import annotations
 
-import http.client
 import json
-import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -17,6 +15,7 @@ from urllib.parse import urlsplit
 
 from orchestr8 import __version__
 from orchestr8.cli.failures import DENIED, Failure
+from orchestr8.cli.http_connection import HttpsConnection
 from orchestr8.client.access import Access, ssl_context, was_closed
 from orchestr8.client.failures import from_response, no_answer
 from orchestr8.errors import Unauthenticated, Unavailable
@@ -24,7 +23,6 @@ from orchestr8.rpc import tls_errors
 
 CONNECT_SECONDS = 5.0
 ANSWER_SECONDS = 60.0
-_CHUNK_BYTES = 64 * 1024
 
 JSON = "application/json"
 STRATEGIC = "application/strategic-merge-patch+json"
@@ -65,7 +63,7 @@ class ApiClient:
         self._access = access
         self._ssl = ssl_context(access)
         self._servers = list(dict.fromkeys(servers or access.servers))
-        self._connection: http.client.HTTPSConnection | None = None
+        self._connection: HttpsConnection | None = None
         self.passed_over = False  # whether some server could not be reached
         self.masters_mark = ""  # a header of the last answer: it changes when the addresses of the masters do
 
@@ -81,15 +79,19 @@ class ApiClient:
         self, method: str, path: str, body: Any = None, *, content_type: str = JSON, accept: str = JSON
     ) -> ApiResponse:
         """Send a request; ``body`` becomes JSON unless it is bytes. Raises OutcomeUnknown if a write gets no answer."""
-        response = self._send(method, path, body, content_type, accept)
+        connection = self._send(method, path, body, content_type, accept)
+        return ApiResponse(connection.status, self._whole_body(method, connection), _warnings(connection))
+
+    def _whole_body(self, method: str, connection: HttpsConnection) -> bytes:
+        """Return the body of a success, or raise the error that it describes."""
         try:
-            data = response.read()
-        except (OSError, http.client.HTTPException) as error:
+            data = b"".join(connection.body())
+        except OSError as error:
             self.close()
             raise no_answer(method, self.server, error) from error
-        if response.status >= 400:
-            raise from_response(response.status, data)
-        return ApiResponse(response.status, data, _warnings(response))
+        if connection.status >= 400:
+            raise from_response(connection.status, data)
+        return data
 
     def stream(
         self,
@@ -101,16 +103,13 @@ class ApiClient:
         body: Any = None,
     ) -> Iterator[bytes]:
         """Yield pieces of a long answer (logs, a watch) as they come. Raises Unavailable if the connection is cut."""
-        response = self._send(method, path, body, JSON, accept)
-        if response.status >= 400:
-            raise from_response(response.status, response.read())
-        connection = self._connection
-        if connection is not None and connection.sock is not None:
-            connection.sock.settimeout(silent_seconds)
+        connection = self._send(method, path, body, JSON, accept)
+        if connection.status >= 400:
+            self._whole_body(method, connection)
+        connection.socket.settimeout(silent_seconds)
         try:
-            while data := response.read1(_CHUNK_BYTES):
-                yield data
-        except (OSError, http.client.HTTPException) as error:
+            yield from connection.body()
+        except OSError as error:
             raise Unavailable(f"the connection to {self.server} was lost: {error}") from error
         finally:
             self.close()
@@ -118,9 +117,8 @@ class ApiClient:
     def dial(self) -> ssl.SSLSocket:
         """Open a TLS connection for a WebSocket to the first server that answers. The caller closes it."""
         self.close()
-        sock = self._connect().sock
+        sock = self._connect().detach()
         self._connection = None
-        assert isinstance(sock, ssl.SSLSocket)
         sock.settimeout(None)
         return sock
 
@@ -138,30 +136,28 @@ class ApiClient:
             self._connection.close()
             self._connection = None
 
-    def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> http.client.HTTPResponse:
-        headers = http.client.HTTPMessage()  # one name may stand in it several times
-        for name, value in (("Accept", accept), ("User-Agent", f"orchestr8/{__version__}"), *self.headers):
-            headers[name] = value
+    def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
+        """Return the connection on which the head of the answer has come."""
+        headers = [("Accept", accept), ("User-Agent", f"orchestr8/{__version__}"), *self.headers]
         data = None
         if body is not None:
             data = body if isinstance(body, bytes) else json.dumps(body).encode()
-            headers["Content-Type"] = content_type
+            headers.append(("Content-Type", content_type))
         repeatable = method == "GET"
         if repeatable and self._on_stale is not None and "resourceVersion=" not in path:
             path += f"{'&' if '?' in path else '?'}resourceVersion=0"
-        if self._connection is not None and (self._connection.sock is None or was_closed(self._connection.sock)):
+        if self._connection is not None and was_closed(self._connection.socket):
             self.close()
         for attempts_left in reversed(range(len(self._servers) + 1)):
             was_kept = self._connection is not None
             connection = self._connection or self._connect()
             try:
-                connection.request(method, path, data, headers)  # type: ignore[arg-type]
-                response = connection.getresponse()
-                self.masters_mark = response.headers.get("Orchestr8-Masters", "")
-                if self._on_stale is not None and (stale_answer := _stale(response)) is not None:
+                connection.ask(method, path, headers, data)
+                self.masters_mark = connection.header("orchestr8-masters")
+                if self._on_stale is not None and (stale_answer := _stale(connection)) is not None:
                     self._on_stale(stale_answer)
-                return response
-            except (OSError, http.client.HTTPException) as error:
+                return connection
+            except OSError as error:
                 self.close()
                 if not was_kept:
                     self._check_own_certificate(error)
@@ -184,18 +180,18 @@ class ApiClient:
                 f" {until:%Y-%m-%d %H:%M} UTC"
             ) from error
 
-    def _connect(self) -> http.client.HTTPSConnection:
+    def _open(self) -> HttpsConnection:
+        url = urlsplit(self.server)
+        return HttpsConnection(url.hostname or "", url.port or 443, self._ssl, CONNECT_SECONDS)
+
+    def _connect(self) -> HttpsConnection:
         problems = []
         for _ in range(len(self._servers)):
-            url = urlsplit(self.server)
-            connection = http.client.HTTPSConnection(
-                url.hostname or "", url.port or 443, timeout=CONNECT_SECONDS, context=self._ssl
-            )
             try:
-                connection.connect()
+                connection = self._open()
             except ssl.SSLCertVerificationError as error:
                 if tls_errors.is_outside_validity(error):
-                    certificate = self._certificate_whatever_its_dates(connection)
+                    certificate = self._certificate_whatever_its_dates()
                     raise Failure(
                         tls_errors.clock_difference(self._ssl, self.server, certificate), exit_code=DENIED
                     ) from error
@@ -207,34 +203,30 @@ class ApiClient:
                 self.passed_over = True
                 self.next_server()
                 continue
-            connection.sock.settimeout(ANSWER_SECONDS)
-            connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection.socket.settimeout(ANSWER_SECONDS)
             self._connection = connection
             return connection
         raise Unavailable("no master answers: " + "; ".join(problems))
 
-    def _certificate_whatever_its_dates(self, connection: http.client.HTTPSConnection) -> dict[str, Any] | None:
+    def _certificate_whatever_its_dates(self) -> dict[str, Any] | None:
         """Return the server's certificate although its dates are wrong. Nothing is sent over that connection."""
         try:
-            with tls_errors.ignoring_validity(self._ssl):
-                connection.connect()
-            return connection.sock.getpeercert()
+            with tls_errors.ignoring_validity(self._ssl), self._open().detach() as sock:
+                return sock.getpeercert()
         except OSError:
             return None
-        finally:
-            connection.close()
 
 
-def _stale(response: http.client.HTTPResponse) -> StaleAnswer | None:
+def _stale(connection: HttpsConnection) -> StaleAnswer | None:
     """Return the marks that a master puts on an answer from its own copy, None for any other answer."""
-    seconds = response.headers.get("Orchestr8-Stale-Seconds")
-    if seconds is None:
+    seconds = connection.header("orchestr8-stale-seconds")
+    if not seconds:
         return None
     is_known = seconds.replace(".", "", 1).isdecimal()
-    return StaleAnswer(response.headers.get("Orchestr8-Answered-By", "?"), float(seconds) if is_known else None)
+    return StaleAnswer(connection.header("orchestr8-answered-by") or "?", float(seconds) if is_known else None)
 
 
-def _warnings(response: http.client.HTTPResponse) -> tuple[str, ...]:
+def _warnings(connection: HttpsConnection) -> tuple[str, ...]:
     """Return the texts of ``Warning: 299 - "text"`` headers, with which the API reports what it does not support."""
-    values = response.headers.get_all("Warning") or []
+    values = connection.headers.get("warning", ())
     return tuple(value.partition('"')[2].rpartition('"')[0].replace('\\"', '"') or value for value in values)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _WITH_TEMPLATE = ("jsonpath", "jsonpath-as-json", "custom-columns")
 _FROM_FILE = {"jsonpath-file": "jsonpath", "custom-columns-file": "custom-columns"}
-_ACTION = re.compile(r"\{((?:[^{}'\"]|'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\")*)\}")
+_ACTION = r"\{((?:[^{}'\"]|'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\")*)\}"
 
 Document = dict[str, Any]
 Part = tuple[bool, str]  # (whether it is plain text, the text or the expression between the braces)
@@ -116,7 +116,7 @@ def parse_path(text: str) -> jsonpath.JsonPath:
 def _parts(template: str) -> list[Part]:
     parts: list[Part] = []
     at = 0
-    for action in _ACTION.finditer(template):
+    for action in re.finditer(_ACTION, template):
         parts.append((True, template[at : action.start()]))
         inside = action[1].strip()
         quoted = len(inside) > 1 and inside[0] == inside[-1] and inside[0] in "'\""

@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8 import text_files
-from orchestr8.api import base64_text, yaml_values
+from orchestr8.api import base64_text
+from orchestr8.client import plain_yaml
 from orchestr8.errors import ConfigError
 
 # pki/kubeconfig.py writes the same name. It stands here again because a client does not load the CA's code.
@@ -164,6 +165,15 @@ def _load_pair(context: ssl.SSLContext, pem: bytes) -> None:
 def _read(path: Path) -> dict[str, Any]:
     text = _text(path, path)
     try:
+        return plain_yaml.read(text)
+    except plain_yaml.NotPlain:
+        return _read_any_yaml(path, text)
+
+
+def _read_any_yaml(path: Path, text: str) -> dict[str, Any]:
+    from orchestr8.api import yaml_values
+
+    try:
         documents = yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_last_of_each_key)
         _, document = next(documents, (1, None))
     except yaml_values.YamlError as error:
@@ -175,7 +185,7 @@ def _read(path: Path) -> dict[str, Any]:
     return document
 
 
-def _last_of_each_key(pairs: yaml_values.Pairs) -> dict[str, Any]:
+def _last_of_each_key(pairs: list[tuple[str, Any, int]]) -> dict[str, Any]:
     return {key: value for key, value, _ in pairs}
 
 

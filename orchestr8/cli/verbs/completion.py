@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
 import click
-from click.shell_completion import ShellComplete, get_completion_class
 
 from orchestr8.cli.cluster import Cluster, open_chosen_cluster
 from orchestr8.cli.options import option_value
@@ -42,6 +41,8 @@ def completion(ctx: click.Context, shell: str) -> None:
 
 
 def script(root: click.Command, shell: str) -> str:
+    from click.shell_completion import ShellComplete, get_completion_class  # most verbs load this module
+
     script_class = get_completion_class(shell)
     assert script_class is not None
     # The method of bash's class would look for a bash, which this host need not have.

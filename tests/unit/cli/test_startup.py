@@ -5,6 +5,8 @@ import subprocess
 import sys
 
 HEAVY = [
+    "email",
+    "yaml",
     "trio",
     "anyio",
     "structlog",
