@@ -102,7 +102,7 @@ LIST_CONTINUE_SECONDS = 450  # from a list's first page to its last; Kubernetes 
 ELECTION_SECONDS_MIN = 1.0
 ELECTION_SECONDS_MAX = 2.0
 APPEND_PERIOD_SECONDS = 0.2
-APPEND_PERIOD_IDLE_SECONDS = 0.45  # while nothing is written, so that an idle leader wakes up less than half as often
+APPEND_PERIOD_IDLE_SECONDS = 0.5  # while nothing is written; every second one shares its wake-up with periodic tasks
 COMMIT_NOTICE_DELAY_SECONDS = 0.002  # a new commit index waits so long for an entry to be sent with
 FOLLOWER_LAG_SECONDS = 0.01  # entries gather so long for a follower that a busy leader's majority does not need
 LEADER_FALLBACK_SECONDS = 2.0  # a leader that hears from no majority for this long steps down
@@ -245,6 +245,6 @@ assert 2 * HEARTBEAT_SECONDS < ANNOUNCER_ALONE_SECONDS < ANNOUNCER_SILENCE_SECON
 # A node's pods are replaced only after two pings in vain.
 assert PING_AFTER_SECONDS + HEARTBEAT_SECONDS + 2 * (PING_SECONDS + 0.5) < NODE_LEASE_SECONDS + EVICTION_SECONDS
 assert 3 * APPEND_PERIOD_SECONDS < ELECTION_SECONDS_MIN
-assert APPEND_PERIOD_SECONDS <= APPEND_PERIOD_IDLE_SECONDS < ELECTION_SECONDS_MIN / 2
+assert APPEND_PERIOD_SECONDS <= APPEND_PERIOD_IDLE_SECONDS <= ELECTION_SECONDS_MIN / 2
 assert ELECTION_SECONDS_MIN < ELECTION_SECONDS_MAX <= LEADER_FALLBACK_SECONDS
 assert LOG_ENTRIES_KEPT_AFTER_SNAPSHOT < LOG_ENTRIES_BEFORE_SNAPSHOT

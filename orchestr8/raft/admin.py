@@ -23,7 +23,7 @@ from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 PROGRESS = "raft.progress"
 TRANSFER_LEADERSHIP = "raft.hand_over"
-_SILENT_SECONDS = 5.0  # a follower answers every heartbeat; a cut network shows by silence before connections break
+_SILENT_SECONDS = 5.0  # a follower answers once a second; a cut network shows by silence before connections break
 
 
 class FollowerProgress(msgspec.Struct, frozen=True):

@@ -310,6 +310,9 @@ class RaftCore(SyncObj):  # type: ignore[misc]
     def last_response(self, peer: str) -> float:
         return float(self._SyncObj__lastResponseTime.get(self._member(peer), float("-inf")))
 
+    def seconds_since_response(self, peer: str) -> float:
+        return _now_seconds - self.last_response(peer)
+
     def next_append(self) -> float:
         return float(self._SyncObj__newAppendEntriesTime)
 

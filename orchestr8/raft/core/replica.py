@@ -25,7 +25,7 @@ from orchestr8.raft.core.messages import Message
 from orchestr8.raft.core.pacing import Pacing
 from orchestr8.raft.core.proposals import NotApplied, OutcomeCallback, PendingProposals
 from orchestr8.raft.core.read_index import ReadCallback, ReadIndex
-from orchestr8.raft.core.replica_status import ReplicaStatus
+from orchestr8.raft.core.replica_status import ReplicaStatus, next_idle_heartbeat
 from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.files.log import AUDIT_ENTRY, REGULAR_ENTRY
 from orchestr8.raft.files.snapshot import SnapshotHead
@@ -208,7 +208,7 @@ class Replica(ReplicaStatus):
             self.transfer_leadership()  # it led only until its own removal was committed (thesis, 4.2.2)
         self._update_role()
         if self.is_idle and self.core.next_append() == now + limits.APPEND_PERIOD_SECONDS:
-            self.core.postpone_append(now + limits.APPEND_PERIOD_IDLE_SECONDS)
+            self.core.postpone_append(next_idle_heartbeat(now))
 
     def transfer_leadership(self, avoid: Collection[str] = ()) -> str | None:
         """Ask the peer with the newest log to campaign at once, and return its name.
@@ -308,7 +308,9 @@ class Replica(ReplicaStatus):
     def _send(self, peer: str, message: Message) -> None:
         """Pass a message of the core through the guard, then send it or hold it until the journal is durable."""
         kind = message["type"]
-        if kind == "append_entries" and (peer in self._transferring or "prevLogIdx" not in message):
+        if kind == "append_entries" and (
+            peer in self._transferring or "prevLogIdx" not in message or self._need_not_answer(peer, message)
+        ):
             self._out.append((peer, {"type": kind, "term": message["term"], "commit_index": 0}))
             return
         if kind == "request_vote":
@@ -318,6 +320,15 @@ class Replica(ReplicaStatus):
             return
         if not self.held_messages.hold(peer, passed):
             self._out.append((peer, passed))
+
+    def _need_not_answer(self, peer: str, message: Message) -> bool:
+        """Tell whether a heartbeat may go without the place in the log, so that ``peer`` does not answer it.
+
+        An idle leader reads an answer only with its next heartbeat, so this spares every second one.
+        """
+        if message["entries"] or not self.is_idle or self.core.match_index(peer) != self.journal.last_index:
+            return False
+        return self.core.seconds_since_response(peer) < limits.APPEND_PERIOD_SECONDS
 
     def _learn_term(self, peer: str, term: int) -> None:
         """Take over a higher term that ``peer`` reported."""

@@ -182,5 +182,11 @@ class ReplicaStatus:
         return member is not None and self._ids_when_connected.get(peer, member.id) != member.id
 
 
+def next_idle_heartbeat(now: float) -> float:
+    """Return when an idle leader's next heartbeat is due, so that it wakes on a multiple of the period (wakeup.py)."""
+    period_seconds = limits.APPEND_PERIOD_IDLE_SECONDS
+    return ((now + 2 * _EPSILON_SECONDS) // period_seconds + 1) * period_seconds - _EPSILON_SECONDS
+
+
 def _votes_in(members: Members, name: str, id: str) -> bool:
     return members.is_member(name, id) and members.members[name].voter

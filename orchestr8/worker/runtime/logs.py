@@ -23,6 +23,25 @@ import trio
 from orchestr8.worker.runtime.base import LogOptions
 from orchestr8.worker.runtime.translate import parse_time
 
+_HELD = ".held"
+
+
+async def rotate_logs(logs: Iterable[str], files: int) -> int:
+    """Rotate these logs, and return how many were full.
+
+    Whether one has to be is looked up here: the kernel has open files in memory, and a thread costs ten times as much.
+    """
+    await trio.lowlevel.checkpoint_if_cancelled()
+    due = [Path(log) for log in logs if not _is_held(log)]
+    return await trio.to_thread.run_sync(lambda: sum(rotate_log(log, files) for log in due)) if due else 0
+
+
+def _is_held(log: str) -> bool:
+    try:
+        return os.path.samefile(log, log + _HELD)
+    except FileNotFoundError:
+        return False
+
 
 def rotate_log(log: Path, files: int) -> bool:
     """Put the replaced file aside, and return whether there was one.
@@ -64,7 +83,7 @@ def written_at(file: Path) -> int:
 
 
 def _held(log: Path) -> Path:
-    return log.with_name(f"{log.name}.held")
+    return log.with_name(log.name + _HELD)
 
 
 def _aside(log: Path, number: int) -> Path:

@@ -43,7 +43,7 @@ from orchestr8.worker.runtime.isolation import (
     process_limits,
 )
 from orchestr8.worker.runtime.log_folders import LogFolders
-from orchestr8.worker.runtime.logs import read_log, rotate_log
+from orchestr8.worker.runtime.logs import read_log, rotate_logs
 from orchestr8.worker.runtime.pod_groups import PodGroups
 from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
@@ -318,8 +318,7 @@ class PodmanRuntime:
 
     async def rotate_logs(self, files: int) -> int:
         running = [key for key, state in self._containers.states.items() if state.phase is ContainerPhase.RUNNING]
-        paths = [Path(self._containers.logs[key]) for key in running if self._containers.logs.get(key)]
-        return await trio.to_thread.run_sync(lambda: sum([rotate_log(path, files) for path in paths]))
+        return await rotate_logs(filter(None, map(self._containers.logs.get, running)), files)
 
     @contextlib.asynccontextmanager
     async def exec(self, container_id: str, spec: ExecSpec) -> AsyncIterator[ExecSession]:

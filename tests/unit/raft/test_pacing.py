@@ -97,3 +97,23 @@ def test_a_follower_whose_client_waits_is_told_of_the_commit_at_once_and_once():
     _acknowledge(masters, "b")
     assert masters.applied("b", "second")
     assert not _addressed(masters)
+
+
+def test_an_idle_leader_asks_for_an_answer_to_every_second_heartbeat_and_keeps_its_lead():
+    masters = _busy()
+    masters.settle(rounds=20)
+    leader, woken_at, answers = masters["a"], [], []
+    for _ in range(12):
+        masters.now = leader.next_wake()
+        for name in "bc":  # as in the driver, answers that change nothing are read with the next round
+            masters.deliver(name, "a")
+        masters.tick("a")
+        for name in "bc":
+            masters.deliver("a", name)
+            masters.tick(name)
+        woken_at.append(masters.now)
+        answers.append(len(masters.wire["b", "a"]))
+        assert leader.leads and masters["b"].leader == "a"
+    assert answers == 6 * [1, 0]
+    periods = [at / limits.APPEND_PERIOD_IDLE_SECONDS for at in woken_at[1:]]
+    assert periods == pytest.approx([round(periods[0]) + number for number in range(11)])

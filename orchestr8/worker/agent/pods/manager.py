@@ -15,6 +15,7 @@ import trio
 
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.logs import get_logger
+from orchestr8.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -131,7 +132,7 @@ class PodManager:
         """Admit waiting pods and resizes for ever: pods that have ended leave capacity without any event, and so does
         time that passes."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep_until(next_tick(LOOK_SECONDS))
             self._admit()
             self._resize()
 
