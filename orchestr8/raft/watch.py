@@ -3,12 +3,14 @@
 Every watcher is a position in the state's one history. Nothing is queued per watcher, so ten thousand watchers cost ten
 thousand numbers. A watcher that falls behind the history, or whose state was replaced by a leader's snapshot, gets
 Expired and lists again. A watcher that names a topic is woken only by changes that may concern it: with a thousand
-watchers of one object each, a change wakes one.
+watchers of one object each, a change wakes one. Those without a topic, such as controllers and scheduler, would run
+after every write: when writes go on and on, they are woken only now and then, for all that has gathered.
 """
 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Callable
 from itertools import count
 
@@ -19,6 +21,9 @@ from orchestr8.errors import Expired
 from orchestr8.store.command import Key
 from orchestr8.store.state import State
 from orchestr8.store.view import Change
+
+_WAKES_AT_ONCE = 16  # enough for all the steps from a new Deployment to its running pods
+_WAKE_SECONDS = 0.01  # after those, a watcher without a topic earns another wake-up in this time
 
 
 class Signal:
@@ -132,6 +137,7 @@ class StoreWatch:
         self._advanced = advanced
         self._topics = topics
         self._topic = topic
+        self._wake_earned_at = -math.inf
 
     def __aiter__(self) -> StoreWatch:
         return self
@@ -139,7 +145,9 @@ class StoreWatch:
     async def __anext__(self) -> list[Change]:
         while (newest := self._state().revision) <= self.revision:
             # A state older than the watcher's revision, which came from another master, must first catch up.
-            if self._topic is None or newest < self.revision:
+            if self._topic is None:
+                await self._wait_for_any()
+            elif newest < self.revision:
                 await self._advanced.wait()
             else:
                 await self._wait_for_topic(self._topic)
@@ -147,6 +155,14 @@ class StoreWatch:
         batch = self._state().since(self.revision, limits.WATCH_BUFFER_CHANGES)
         self.revision = batch[-1].revision
         return batch
+
+    async def _wait_for_any(self) -> None:
+        if trio.current_time() < self._wake_earned_at:
+            await trio.sleep_until(self._wake_earned_at)
+        if self._state().revision <= self.revision:
+            await self._advanced.wait()
+        earliest = trio.current_time() - (_WAKES_AT_ONCE - 1) * _WAKE_SECONDS
+        self._wake_earned_at = max(self._wake_earned_at, earliest) + _WAKE_SECONDS
 
     async def _wait_for_topic(self, topic: Key) -> None:
         bell = self._topics.subscribe(topic)

@@ -124,3 +124,25 @@ async def test_watches_of_one_topic_may_end_in_one_moment() -> None:
             nursery.start_soon(anext, held.watch(0, MINE))
         await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
+
+
+async def test_a_watcher_of_everything_follows_a_burst_at_once_and_a_flood_in_batches(autojump_clock, nursery) -> None:
+    held, batches, delays = Held(), [], []
+    held.state = remembering(100)
+    written_at = {}
+
+    async def follow() -> None:
+        async for batch in held.watch(0, None):
+            batches.append(len(batch))
+            delays.extend(trio.current_time() - written_at[change.revision] for change in batch)
+
+    nursery.start_soon(follow)
+    for revision in range(1, 1_001):
+        await trio.sleep(0.001)
+        written_at[revision] = trio.current_time()
+        held.write(MINE)
+    await trio.sleep(1)
+    assert sum(batches) == 1_000
+    assert delays[:16] == 16 * [0]
+    assert 100 <= len(batches) <= 120
+    assert max(delays) <= 0.0101
