@@ -27,7 +27,7 @@ from orchestr8.worker.runtime.client import PodmanClient
 
 # The storage keeps no labels. A pod's uid is a UUID, or 32 digits of a hash for a static pod.
 _OUR_NAME = re.compile(r"o8-([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32})[-.]")
-_AT_ONCE = {"force": "true", "timeout": "0"}
+_AT_ONCE = {"force": "true", "timeout": "0", "volumes": "true"}  # the volumes that a container's image declares
 
 
 class PodmanRepair:
@@ -99,7 +99,10 @@ class PodmanRepair:
 
     async def _remove(self, path: str) -> None:
         try:
-            await self._client.call("DELETE", path, _AT_ONCE)
+            try:
+                await self._client.call("DELETE", path, _AT_ONCE)
+            except RuntimeFailed:  # of a damaged container that still runs, Podman may remove only a part at first
+                await self._client.call("DELETE", path, _AT_ONCE)
         except ContainerNotFound:
             return
         except RuntimeFailed as error:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from orchestr8.worker.runtime.base import (
@@ -75,6 +76,20 @@ async def test_a_container_that_the_storage_has_lost(storage: Path, name: str, o
         listed = [(each.id, each.containers) for each in await runtime.list_sandboxes()]
         assert listed == ([] if name == "infra" else [(sandbox.id, ())])
         await runs_and_leaves_nothing(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
+
+
+async def test_the_volumes_that_its_image_declares_go_with_it(storage: Path, tmp_path: Path) -> None:
+    build = ["podman", "build", "-q", "--tag=localhost/declares:1", "-f", "-", str(tmp_path)]
+    subprocess.run(build, input=f"FROM {IMAGE}\nVOLUME /data\n", text=True, check=True)
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(SANDBOX)
+        await runtime.create_container(sandbox, msgspec.structs.replace(MAIN, image="localhost/declares:1"))
+    assert len(podman("volume", "ls", "-q")) == 1
+    strike_from_storage(storage, f"o8-{UID}-main-0", only_its_layer=False)
+    async with open_podman(SOCKET) as runtime:
+        await runtime.list_sandboxes()
+        await runs_and_leaves_nothing(runtime, sandbox)
+    assert podman("volume", "ls", "-q") == []
 
 
 async def test_a_container_that_only_the_storage_knows(storage: Path) -> None:
