@@ -113,14 +113,14 @@ class Ledger:
 
     def add(self, entry: HistoryEntry) -> None:
         """Add an entry that is newer than all others."""
-        key, bounds = entry.key, self._bounds
+        key, size_bytes, bounds = entry.key, entry.size_bytes, self._bounds
         self._entries[entry.revision] = entry
         own = self._by_key.setdefault(key, [])
         own.append(entry)
-        self._bytes_by_key[key] += entry.size_bytes
+        self._bytes_by_key[key] += size_bytes
         self._by_namespace.setdefault(key.namespace, OrderedDict())[entry.revision] = entry
-        self._bytes_by_namespace[key.namespace] += entry.size_bytes
-        self.size_bytes += entry.size_bytes
+        self._bytes_by_namespace[key.namespace] += size_bytes
+        self.size_bytes += size_bytes
         if entry.owner is not None:
             self._owned.setdefault(entry.owner, Counter())[key] += 1
         while len(own) > bounds.entries_per_object or self._bytes_by_key[key] > bounds.bytes_per_object:
@@ -150,13 +150,13 @@ class Ledger:
         return next(iter(own.values() if has_most else self))
 
     def _remove(self, entry: HistoryEntry) -> None:
-        key = entry.key
+        key, size_bytes = entry.key, entry.size_bytes
         del self._entries[entry.revision]
         self._by_key[key].remove(entry)
-        self._bytes_by_key[key] -= entry.size_bytes
-        self.size_bytes -= entry.size_bytes
+        self._bytes_by_key[key] -= size_bytes
+        self.size_bytes -= size_bytes
         del self._by_namespace[key.namespace][entry.revision]
-        self._bytes_by_namespace[key.namespace] -= entry.size_bytes
+        self._bytes_by_namespace[key.namespace] -= size_bytes
         if not self._by_namespace[key.namespace]:
             del self._by_namespace[key.namespace], self._bytes_by_namespace[key.namespace]
         if not self._by_key[key]:

@@ -67,5 +67,4 @@ def _authored(obj: Object) -> tuple[Any, ...]:
     annotations = {key: text for key, text in meta.annotations.items() if key not in _RECORDS}
     if isinstance(obj, CustomObject):
         return meta.labels, annotations, {name: item for name, item in obj.content.items() if name != "status"}
-    fields = (getattr(obj, name) for name in obj.__struct_fields__ if name not in ("metadata", "status"))
-    return meta.labels, annotations, *fields
+    return meta.labels, annotations, msgspec.structs.asdict(obj) | {"metadata": None, "status": None}
