@@ -3,6 +3,7 @@
 What is compared is the processor time that the serving process takes for a request: it hardly changes with what else
 runs on the machine, unlike rates. Both are asked with the token of a service account that may do everything, over TLS
 and kept connections. Beside it is what all processes took together: three masters, or kube-apiserver with etcd.
+What one client waits is also measured at a cluster of one master, which like the peer's one etcd copies nothing.
 """
 
 from __future__ import annotations
@@ -144,7 +145,7 @@ class _Costs:
 
 def measure(run: Run, rows: str, seconds: float, rounds: int) -> list[str]:
     """``rows``: those whose name has this in it. Returns what was left behind."""
-    lab = Lab(hosts=["m1", "m2", "m3", "k1"])
+    lab = Lab(hosts=["m1", "m2", "m3", "k1", "s1"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside, ExitStack() as stack:
         server = Server(lab.folder / "kubernetes", lab["k1"].ip)
         with entered(lab["k1"].netns):
@@ -155,15 +156,21 @@ def measure(run: Run, rows: str, seconds: float, rounds: int) -> list[str]:
         pids = [processes.pop(f"{leader.name}-master").inner_pid, *(each.inner_pid for each in processes.values())]
         ours = _Side(lab, inside, cluster.kubeconfig, f"https://{leader.ip}:{API_PORT}", pids)
         theirs = _Side(lab, inside, server.kubeconfig, server.url, [server.pid, server.etcd_pid])
+        single = stack.enter_context(Cluster(lab, ["s1"], []))
+        single.kubeconfig = lab.folder / "single.kubeconfig"
+        single.start_masters()
+        one = _Side(lab, inside, single.kubeconfig, f"https://{lab['s1'].ip}:{API_PORT}", ())
         run.peers.append(f"{server.versions()} member; ours are three masters, of which the leader is asked")
-        for side in (ours, theirs):
+        for side in (ours, theirs, one):
             side.prepare()
-        run.part("against", lambda: _figures(ours, theirs, rows, seconds, rounds))
+        run.part("against", lambda: _figures(ours, theirs, one, rows, seconds, rounds))
     return traces(lab.id)
 
 
-def _figures(ours: _Side, theirs: _Side, rows: str, seconds: float, rounds: int) -> list[Figure]:
-    figures = _requests(ours, theirs, [row for row in _ROWS if rows in row.name], seconds, rounds)
+def _figures(ours: _Side, theirs: _Side, one: _Side, rows: str, seconds: float, rounds: int) -> list[Figure]:
+    chosen = [row for row in _ROWS if rows in row.name]
+    figures = _requests(ours, theirs, chosen, seconds, rounds)
+    figures += [_alone((ours, theirs, one), row, seconds, rounds) for row in chosen if row.alone_target_ms is not None]
     return figures + ([_events(ours, theirs, rounds)] if rows in _EVENT else [])
 
 
@@ -179,17 +186,19 @@ def _requests(ours: _Side, theirs: _Side, rows: Sequence[_Row], seconds: float, 
                     count = len(clients.ask(side.request(row), seconds))
                     cost.add(before, side.cpu(), count, 1e-3)
         figures.append(_figure(f"{row.name}, {_CLIENTS} clients: processor time", "ms", costs, row.target_ms))
-    return figures + [_alone(ours, theirs, row, seconds, rounds) for row in rows if row.alone_target_ms is not None]
+    return figures
 
 
-def _alone(ours: _Side, theirs: _Side, row: _Row, seconds: float, rounds: int) -> Figure:
-    taken: tuple[list[float], list[float]] = [], []
-    with ours.clients(1) as our_client, theirs.clients(1) as their_client:
+def _alone(sides: Sequence[_Side], row: _Row, seconds: float, rounds: int) -> Figure:
+    """``sides``: three masters, the peer, one master."""
+    taken: list[list[float]] = [[] for _ in sides]
+    with ExitStack() as stack:
+        clients = [stack.enter_context(side.clients(1)) for side in sides]
         for _ in range(rounds):
-            for side, client, found in zip((ours, theirs), (our_client, their_client), taken, strict=True):
+            for side, client, found in zip(sides, clients, taken, strict=True):
                 found.append(1000 * statistics.median(client.ask(side.request(row), seconds)))
-    peer = Series("kube-apiserver", taken[1])
-    return Figure(f"{row.name}, 1 client: p50", "ms", taken[0], target=row.alone_target_ms, peer=peer)
+    peer, beside = Series("kube-apiserver", taken[1]), [Series("a single master", taken[2])]
+    return Figure(f"{row.name}, 1 client: p50", "ms", taken[0], target=row.alone_target_ms, peer=peer, beside=beside)
 
 
 def _events(ours: _Side, theirs: _Side, rounds: int) -> Figure:
