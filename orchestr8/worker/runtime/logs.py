@@ -38,7 +38,7 @@ async def rotate_logs(logs: Iterable[str], files: int) -> int:
 
 def _is_held(log: str) -> bool:
     try:
-        return os.path.samefile(log, log + _HELD)
+        return Path(log).samefile(log + _HELD)
     except FileNotFoundError:
         return False
 
