@@ -16,6 +16,8 @@ from collections.abc import Collection, Sequence
 from orchestr8 import limits
 from orchestr8.raft.core.pysyncobj_core import RaftCore
 
+_CLOSELY_SECONDS = 0.8 * limits.FOLLOWER_LAG_SECONDS  # of entries that are further apart, hardly two would gather
+
 
 class Pacing:
     """Send what a leader has appended or committed. By ``due_at`` all followers must have been told everything.
@@ -51,7 +53,7 @@ class Pacing:
             return
         receivers: set[str] = set()
         if last != last_before:
-            self._is_busy, self._entry_at = now < self._entry_at + limits.FOLLOWER_LAG_SECONDS, now
+            self._is_busy, self._entry_at = now < self._entry_at + _CLOSELY_SECONDS, now
             to_all = to_all or not self._is_busy or now >= self._all_told_at + limits.FOLLOWER_LAG_SECONDS
             receivers.update([peer for peer in self._ranked if peer in connected][: self._needed])
         if to_all or now >= self.due_at:

@@ -48,6 +48,17 @@ def test_an_entry_that_follows_closely_goes_to_those_that_made_the_last_majority
     assert masters.applied("a", "second")
 
 
+def test_a_hundred_entries_a_second_go_to_everybody_at_once():
+    masters = _busy()
+    for number in range(5):
+        masters.tick("a", 0.003)
+        _acknowledge(masters, "c", "b")
+        masters.now += 0.006
+        masters.propose("a", f"entry-{number}")
+        assert _addressed(masters) == "bc"
+        _acknowledge(masters, "c", "b")
+
+
 def test_the_other_follower_gets_all_in_one_message_and_then_the_leader_is_idle():
     masters = _busy()
     for name in ("second", "third", "fourth"):
