@@ -5,7 +5,8 @@ voters that made the last majority, and the other followers get what has gathere
 of those acknowledges first, it is among the quickest from then on. An entry after a pause goes to everybody at once.
 
 A new commit index alone waits a moment for an entry to travel with. Otherwise every write would cost each follower two
-messages and two answers. A follower whose own client waits is told of a commit at once.
+messages and two answers. A follower whose own client waits is told of a commit at once, and with it
+the others, unless the leader is busy.
 """
 
 from __future__ import annotations
@@ -56,11 +57,12 @@ class Pacing:
             self._is_busy, self._entry_at = now < self._entry_at + _CLOSELY_SECONDS, now
             to_all = to_all or not self._is_busy or now >= self._all_told_at + limits.FOLLOWER_LAG_SECONDS
             receivers.update([peer for peer in self._ranked if peer in connected][: self._needed])
-        if to_all or now >= self.due_at:
+        is_awaited = bool(self.waiting) and commit > core.last_sent[1]
+        if to_all or now >= self.due_at or (is_awaited and not self._is_busy):
             core.send_append()
             self.due_at, self._all_told_at = math.inf, now
             return
-        if self.waiting and commit > core.last_sent[1]:
+        if is_awaited:
             receivers.update(peer for peer in self.waiting if peer in connected and peer not in self._told_commit)
         if receivers:
             core.send_append_to(receivers)

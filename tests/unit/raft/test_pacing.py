@@ -99,6 +99,13 @@ def test_a_follower_that_is_not_connected_is_not_counted_on():
     assert _addressed(masters) == "b"
 
 
+def test_a_leader_that_is_not_busy_tells_everybody_of_a_commit_for_which_one_waits():
+    masters = _busy()
+    masters["a"].pacing.waiting.append("b")
+    masters.tick("a")
+    assert _addressed(masters) == "bc"
+
+
 def test_a_follower_whose_client_waits_is_told_of_the_commit_at_once_and_once():
     masters = _busy()
     masters.propose("a", "second")
