@@ -5,8 +5,8 @@ office that lacks acknowledged writes. So the leader first replaces it in the me
 the new one is a learner until it has caught up.
 
 An empty folder may also be a first start, so its owner asks the others. If one of them has ever promised anything, the
-cluster exists and this folder has lost its data. If a majority of all, this one included, are as empty, nobody can have
-lost anything yet.
+cluster exists and this folder has lost its data. If all were asked, and a majority of them, this one included, are as
+empty, the cluster is new.
 """
 
 from __future__ import annotations
@@ -130,8 +130,8 @@ async def has_lost_data(network: Network, others: Mapping[str, str], random: Ran
                 return True
             if founded is False:
                 empty.add(name)
-            if is_majority(len(empty) + 1, len(others) + 1):
-                return False
+        if is_majority(len(empty) + 1, len(others) + 1):
+            return False
         await trio.sleep(pause)
         pause = min(2 * pause, 2.0)
 

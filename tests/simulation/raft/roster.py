@@ -37,6 +37,7 @@ class Roster:
         self.record = tell
         self.founders = list(cluster.members)
         self.losing: tuple[str, str] | None = None  # who has lost its data, and the id that it had
+        self.emptied: str | None = None  # who was last replaced by hand
         self.moves = 0
 
     async def happen(self, sort: str, name: str) -> bool:
@@ -125,12 +126,18 @@ class Roster:
         return True
 
     async def _replace_by_hand(self, name: str) -> None:
-        if not await self.change(RemoveMember(name)):
+        if self._is_still_empty(self.emptied) or not await self.change(RemoveMember(name)):
             return
+        self.emptied = name
         await self.cluster.kill(name)
         self.cluster.disks[name].lose()
         if await self.change(AddMember(name, self.cluster.members[name])):
             self.cluster.launch(name)
+
+    def _is_still_empty(self, name: str | None) -> bool:
+        """Tell whether it has no copy yet. Two empty folders that do not reach the third found a new cluster."""
+        store = self.cluster.stores.get(name or "")
+        return name is not None and (store is None or store._driver.replica.journal.is_pristine)
 
     async def _guest(self) -> None:
         cluster = self.cluster

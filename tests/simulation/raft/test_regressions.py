@@ -231,3 +231,19 @@ def test_the_word_of_a_former_self_is_not_taken_for_that_of_who_replaced_it() ->
     replica.connect("c", hand.now)
     hand.settle()
     assert replica.core.match_index("c") == replica.journal.last_index
+
+
+async def test_two_empty_masters_found_no_second_cluster_while_the_third_answers(autojump_clock: MockClock) -> None:
+    """Store, seed 11: each took the other's answer for a majority, and never asked the one that had the data."""
+    async with running() as cluster:
+        await cluster.wait_leader()
+        revision = await cluster.propose("m3", put("kept"))
+        await cluster.converge()
+        await cluster.kill("m1", "m2")
+        for name in ("m1", "m2"):
+            cluster.disks[name].lose()
+        await trio.sleep(2 * limits.LEADER_FALLBACK_SECONDS)  # virtual time, in which m3 stops leading
+        cluster.launch("m1", "m2")
+        with pytest.raises(trio.TooSlowError):
+            await cluster.wait_leader(30.0)
+        assert cluster.stores["m3"].revision == revision
