@@ -1,4 +1,4 @@
-"""Run whole stores under faults by seed; O8_STORE_SEEDS sets how many (25)."""
+"""Run whole stores under faults by seed; O8_STORE_SEEDS sets how many (40)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.simulation import parallel
 from tests.simulation.faultpoints import POINTS
 from tests.simulation.raft.stores import run
 
-SEEDS = int(os.environ.get("O8_STORE_SEEDS", "25"))
+SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 
 
 def test_clients_see_one_store() -> None:
