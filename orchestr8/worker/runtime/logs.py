@@ -23,24 +23,15 @@ import trio
 from orchestr8.worker.runtime.base import LogOptions
 from orchestr8.worker.runtime.translate import parse_time
 
-_HELD = ".held"
-
 
 async def rotate_logs(logs: Iterable[str], files: int) -> int:
     """Rotate these logs, and return how many were full.
 
-    Whether one has to be is looked up here: the kernel has open files in memory, and a thread costs ten times as much.
+    Whether one has to be is looked up here: the kernel has open files in memory, and a thread would cost more.
     """
     await trio.lowlevel.checkpoint_if_cancelled()
-    due = [Path(log) for log in logs if not _is_held(log)]
+    due = [log for log in map(Path, logs) if inode(log) != inode(_held(log))]
     return await trio.to_thread.run_sync(lambda: sum(rotate_log(log, files) for log in due)) if due else 0
-
-
-def _is_held(log: str) -> bool:
-    try:
-        return Path(log).samefile(log + _HELD)
-    except FileNotFoundError:
-        return False
 
 
 def rotate_log(log: Path, files: int) -> bool:
@@ -83,7 +74,7 @@ def written_at(file: Path) -> int:
 
 
 def _held(log: Path) -> Path:
-    return log.with_name(log.name + _HELD)
+    return log.with_name(f"{log.name}.held")
 
 
 def _aside(log: Path, number: int) -> Path:

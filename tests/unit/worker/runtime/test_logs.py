@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.worker.runtime.base import LogOptions
-from orchestr8.worker.runtime.logs import Formatter, read_log, rotate_log
+from orchestr8.worker.runtime.logs import Formatter, read_log, rotate_log, rotate_logs
 
 STAMP = b"2026-01-02T03:04:05.123456789+00:00"
 TEXTS = st.lists(
@@ -221,3 +221,16 @@ async def test_what_comes_after_the_start_is_not_waited_for(tmp_path: Path) -> N
             file.write(entry(b"stdout", b"F", b"more"))
         put(tmp_path, 1)
     assert received == numbers(0)
+
+
+async def test_of_many_logs_only_those_are_put_aside_that_conmon_has_replaced(tmp_path: Path) -> None:
+    full, quiet, missing = (tmp_path / name for name in ("full", "quiet", "missing"))
+    logs = [str(full), str(quiet), str(missing)]
+    full.write_text("old")
+    quiet.write_text("stays")
+    assert await rotate_logs(logs, 3) == 0
+    full.unlink()
+    full.write_text("new")
+    assert [await rotate_logs(logs, 3), await rotate_logs(logs, 3)] == [1, 0]
+    files = {file.name: file.read_text() for file in tmp_path.iterdir()}
+    assert files == {"full": "new", "full.held": "new", "full.1": "old", "quiet": "stays", "quiet.held": "stays"}
