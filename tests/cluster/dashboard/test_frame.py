@@ -27,6 +27,7 @@ SHOW_LONG_TABLE = """async () => {
   fill(document.querySelector("main"), h("h1", "Rows"), list);
   list.show(Array.from({ length: 5000 }, (_, n) => ({ n })));
 }"""
+NEXT_FRAMES = "async () => { for (const _ of [1, 2, 3]) await new Promise(requestAnimationFrame) }"
 PLANT_FAULTS = """async () => {
   const { h } = await import("/ui/lib/ui.js");
   const refused = new Promise((done) => addEventListener("securitypolicyviolation", () => setTimeout(done)));
@@ -137,6 +138,33 @@ def test_a_long_table_draws_only_what_is_seen_and_still_finds_all(cluster, visit
     for _ in range(2):
         page.get_by_role("button", name="Name").click()
     expect(page.locator("td:first-child")).to_have_text([*(f"row-{n}" for n in range(4329, 4319, -1)), "row-432"])
+
+
+def test_a_long_table_keeps_its_place_when_its_rows_become_cards_and_rows_again(cluster, visit):
+    tab = visit("viewer")
+    page, scroller = tab.page, tab.page.locator(".scroller")
+    page.evaluate(SHOW_LONG_TABLE)
+    middle, last = (page.get_by_role("cell", name=f"row-{n}") for n in (2502, 4999))
+    scroller.evaluate("(scroller) => { scroller.scrollTop = scroller.scrollHeight / 2 }")
+    expect(middle).to_be_in_viewport()
+    with tab.narrow():
+        page.evaluate(NEXT_FRAMES)
+        scroller.dispatch_event("scroll")
+        expect(middle).to_be_in_viewport()
+        scroller.press("End")
+        expect(last).to_be_in_viewport()
+    page.evaluate(NEXT_FRAMES)
+    expect(last).to_be_in_viewport()
+
+
+def test_the_end_key_finds_the_last_row_before_a_long_table_has_noticed_a_new_width(cluster, visit):
+    tab = visit("viewer")
+    tab.page.evaluate(SHOW_LONG_TABLE)
+    tab.page.evaluate(NEXT_FRAMES)
+    tab.page.evaluate("() => { window.requestAnimationFrame = () => {} }")
+    with tab.narrow():
+        tab.page.locator(".scroller").press("End")
+        expect(tab.page.get_by_role("cell", name="row-4999")).to_be_in_viewport()
 
 
 def test_seven_tabs_share_one_stream_which_outlives_the_tab_that_reads_it(cluster, shop, visit):

@@ -35,7 +35,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
   });
   const body = h("tbody");
   const grid = h("table", { "aria-label": label }, h("thead", h("tr", { "aria-rowindex": 1 }, headers)), body);
-  const scroller = h("div", { class: "scroller", onscroll: () => isLong() && draw() }, grid);
+  const scroller = h("div", { class: "scroller", onscroll: () => isLong() && draw(), onkeydown: jump }, grid);
   const nothing = h("p", { class: "empty" });
   const toolbar = h("div", { class: "toolbar" }, search, count);
   const root = h("div", { class: "table" }, filter && toolbar, scroller, nothing);
@@ -63,7 +63,30 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     draw();
   }
 
+  // The browser would glide there, and stop short if the rows change their height on the way.
+  function jump(event) {
+    if (!isLong() || !["Home", "End"].includes(event.key) || event.target.matches("input, select, textarea")) return;
+    event.preventDefault();
+    scroller.scrollTop = event.key === "End" ? scroller.scrollHeight : 0;
+    draw();
+  }
+
+  /** Draws the rows. If they turn out higher or lower than thought, as cards do, the same ones stay in view. */
   function draw() {
+    if (!isLong()) return drawRows();
+    const { scrollTop, scrollHeight, clientHeight } = scroller;
+    const isAtEnd = scrollTop > 0 && scrollTop + clientHeight >= scrollHeight - 1;
+    drawRows();
+    const measured = (below.getBoundingClientRect().top - above.getBoundingClientRect().bottom) / drawn.size;
+    if (!measured || Math.abs(measured - rowHeight) <= 2) return;
+    const rowsAbove = scrollTop / rowHeight;
+    rowHeight = measured;
+    drawRows(); // only with the new spacers can it scroll that far
+    scroller.scrollTop = isAtEnd ? scroller.scrollHeight : rowsAbove * rowHeight;
+    drawRows();
+  }
+
+  function drawRows() {
     let [first, end] = [0, shown.length];
     if (isLong()) {
       const size = Math.ceil(innerHeight / rowHeight) + 2 * SPARE_ROWS;
@@ -83,11 +106,6 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
     above.style.height = `${first * rowHeight}px`;
     below.style.height = `${(shown.length - end) * rowHeight}px`;
     fill(body, isLong() ? [above, lines, below] : lines);
-    const measured = isLong() && lines[0].getBoundingClientRect().height;
-    if (measured && Math.abs(measured - rowHeight) > 2) {
-      rowHeight = measured;
-      if (!first) draw();
-    }
   }
 
   root.show = (given) => {
