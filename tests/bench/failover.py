@@ -42,6 +42,7 @@ def leader_killed(cluster: Cluster, way: Way, repetitions: int, beside: Sequence
             target=KILLED_TARGET_SECONDS,
             beside=beside,
             published="etcd 1.54 s, Docker Swarm 11.1 s",
+            is_set_by_timers=True,
         )
     ]
 
@@ -59,8 +60,8 @@ def leader_cut_off(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]
             taken.append(writers.longest_silence(cut)[1] - cut)
         host.boot()
         _back(cluster, leader)
-    published = "Docker Swarm 13.7 s (link cut)"
-    return [Figure("leader's power cut to next acknowledged write", "s", taken, published=published)]
+    name = "leader's power cut to next acknowledged write"
+    return [Figure(name, "s", taken, published="Docker Swarm 13.7 s (link cut)", is_set_by_timers=True)]
 
 
 def handed_over(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
@@ -97,6 +98,7 @@ def worker_lost(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             [replaced for _, replaced, _ in losses],
             target=WORKER_TARGET_SECONDS,
             published="Docker Swarm 18.0 s, Kubernetes 340-350 s by its defaults",
+            is_set_by_timers=True,
             details={
                 "seconds_to_not_ready": [silent for silent, _, _ in losses],
                 "pods_lost": [count for _, _, count in losses],

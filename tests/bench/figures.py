@@ -25,7 +25,8 @@ class Series:
 class Figure:
     """``values``: one per repetition, or one per process where ``judged`` is "max": then the worst must meet the
     target. ``at_least``: the target is a floor (a rate), else a ceiling. ``details``: what helps to read it.
-    ``peer``: where it has as many values as the figure, they were measured in turns."""
+    ``peer``: where it has as many values as the figure, they were measured in turns. ``is_set_by_timers``: a faster
+    machine does not shorten it."""
 
     name: str
     unit: str
@@ -36,6 +37,7 @@ class Figure:
     peer: Series | None = None
     beside: Sequence[Series] = ()
     published: str = ""
+    is_set_by_timers: bool = False
     details: dict[str, Any] = field(default_factory=dict)
 
     @property
@@ -73,6 +75,7 @@ def as_json(figure: Figure) -> dict[str, Any]:
         "ratio": None if figure.ratio is None else _rounded(figure.ratio),
         "beside": [{"label": series.label, **_summary(series.values)} for series in figure.beside],
         "published": figure.published,
+        "is_set_by_timers": figure.is_set_by_timers,
         "details": figure.details,
     }
 

@@ -1,21 +1,22 @@
 """Name the figures that are worse than in the last committed run, whatever the speed of the machine of the day.
 
 A figure with a peer is judged by its ratio to that peer. Other times and rates are judged after correcting them by how
-much slower all peers have become (the median); sizes are compared as they are.
+much slower all peers have become (the median); sizes, and times that timers set, are compared as they are.
 """
 
 from __future__ import annotations
 
 import json
 import statistics
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 _FOLDER = Path(__file__).with_name("committed")
 _TOLERATED = 1.1
-_BY_SPEED = ("/s", "s", "ms", "us", "%")
-_MORE_IS_BETTER = ("/s", "ratio")
+_RATES = ("/s", "1/s", "MB/s")
+_BY_SPEED = (*_RATES, "s", "ms", "us", "µs", "%", "% of a core")
+_MORE_IS_BETTER = (*_RATES, "ratio")
 
 Medians = Mapping[str, Mapping[str, Any]]  # by a figure's name: unit, ours, peer
 
@@ -30,7 +31,7 @@ def record(results: Mapping[str, Any]) -> None:
 
 def report(results: Mapping[str, Any]) -> str:
     before, now = _committed(results["program"]), medians_of(results)
-    worse = worse_by(before, now)
+    worse = worse_by(before, now, {each["name"] for each in results["figures"] if each["is_set_by_timers"]})
     head = (
         f"worse than in the last committed run by more than a tenth: {len(worse)} of {len(before.keys() & now.keys())}"
     )
@@ -44,14 +45,14 @@ def medians_of(results: Mapping[str, Any]) -> Medians:
     }
 
 
-def worse_by(before: Medians, now: Medians) -> dict[str, float]:
+def worse_by(before: Medians, now: Medians, set_by_timers: Collection[str]) -> dict[str, float]:
     """Return the figures that are worse by more than a tenth, each with its factor."""
     ours, peers = _factors(before, now, "ours"), _factors(before, now, "peer")
-    peers = {name: factor for name, factor in peers.items() if now[name]["unit"] in _BY_SPEED}
+    by_speed = {name for name, each in now.items() if each["unit"] in _BY_SPEED and name not in set_by_timers}
+    peers = {name: factor for name, factor in peers.items() if name in by_speed}
     machine = statistics.median(peers.values()) if peers else 1.0
     corrected = {
-        name: factor / peers.get(name, machine) if now[name]["unit"] in _BY_SPEED else factor
-        for name, factor in ours.items()
+        name: factor / peers.get(name, machine) if name in by_speed else factor for name, factor in ours.items()
     }
     return {name: factor for name, factor in corrected.items() if factor > _TOLERATED}
 
