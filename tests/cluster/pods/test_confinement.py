@@ -162,7 +162,7 @@ def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbi
     ]
     mounts = [{"name": name, "mountPath": f"/{name}", "readOnly": name != "tools"} for name in ("tools", *folders)]
     copy = container("cp /usr/bin/setpriv /tools && chmod 4755 /tools/setpriv", name="copy", volumeMounts=mounts)
-    script = "/tools/setpriv --reuid=0 sh -c 'id -u; ping -c 1 127.0.0.1' || echo refused"
+    script = "/tools/setpriv --reuid=0 sh -c 'id -u; ping -c 1 127.0.0.1' 2>&1 || echo refused"
     users = [
         container(script, name=name, volumeMounts=mounts, securityContext={"runAsUser": 1000, **context})
         for name, context in (("main", {}), ("forbidden", {"allowPrivilegeEscalation": False}))
@@ -170,7 +170,7 @@ def test_setuid_programs_and_ping_work_for_an_ordinary_user_unless_the_pod_forbi
     here.create(pod("setuid", *users, initContainers=[copy], volumes=volumes, restartPolicy="Never"))
     allowed = output(cluster, here, "setuid")
     assert allowed.startswith("0\n") and "1 packets received" in allowed
-    assert output(cluster, here, "setuid", "forbidden").endswith("refused\n")
+    assert output(cluster, here, "setuid", "forbidden").endswith("Operation not permitted\nrefused\n")
 
 
 def test_a_cpu_limit_below_the_kernels_least_gets_that(said: dict[str, str]) -> None:
