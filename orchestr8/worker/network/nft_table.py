@@ -1,9 +1,11 @@
 """Hold an nft table as data, write the input for nft that creates or changes it, and parse a listing of it. Pure.
 
 ``replacement`` puts a whole table in force. ``difference`` contains only what changed, so that a change of one Service
-among a thousand costs as little as among ten. Either is one transaction of ``nft -f -``: a packet sees the rules of
-before or those of after. Each rule carries a comment that is computed from its text. With it, ``parse_table`` notices
-that somebody has changed a rule without having to understand how this version of nft prints it.
+among a thousand costs as little as among ten. Either is one transaction of ``nft -f -``. Only a packet that is inside
+the rules at that moment can see a part of the old and a part of the new ones.
+
+Each rule carries a comment that is computed from its text. With it, ``parse_table`` notices that somebody has changed a
+rule without having to understand how this version of nft prints it.
 """
 
 from __future__ import annotations

@@ -42,6 +42,17 @@ with socket.create_connection((sys.argv[1], 8080), timeout=3) as peer:
         peer.sendall(line.encode())
         print(peer.recv(100).decode().strip(), flush=True)
 """
+FLOOD = """
+import select, socket, sys
+with socket.socket(type=socket.SOCK_DGRAM) as sock:
+    sock.bind(("", int(sys.argv[2])))
+    sock.connect((sys.argv[1], 80))
+    sock.send(b"x")
+    print("sending", flush=True)
+    while not (ready := select.select([sys.stdin, sock], [], [], 0)[0]):
+        for _ in range(100): sock.send(b"x")
+    print("answered" if sock in ready else "unanswered")
+"""
 
 
 def prober(nine: Nine, name: str) -> Prober:
@@ -145,20 +156,62 @@ def test_nothing_gets_through_while_rules_are_loaded_again_and_again(nine: Nine,
     both = policy_table(nine.told.policies("w1"))
     nine.apply(only_y)
     one = policy_table(nine.told.policies("w1"))
-    if what == "whole":
-        texts = [*replacements(both), *replacements(one)]
-    else:
-        texts = [nft_table.difference(one, both) or "", nft_table.difference(both, one) or ""]
-    assert all(texts)
+    texts = there_and_back(what, one, both)
     target = address(nine, "x/a")
     with loading(nine, "w1", texts) as wait_for_round:
         for _ in range(5):
             asking, allowed = prober(nine, "z/b"), prober(nine, "y/b")
             asking.begin([(target, 80, "udp"), (target, 81, "tcp")] * 50, 0)
             allowed.begin([(target, 80, "tcp"), (target, 81, "tcp")] * 10, 20)
-            assert asking.answered() == set()
-            assert len(allowed.answered()) == 20
+            assert (asking.answered(), len(allowed.answered())) == (set(), 20)
             wait_for_round()
+
+
+@pytest.mark.parametrize(("what", "source_port"), [("whole", 998), ("by what changed", 999)])
+def test_no_packet_of_a_flood_gets_through_while_a_policy_changes(nine: Nine, what: str, source_port: int) -> None:
+    """A packet that is inside the rules at the moment of a change sees a part of the old and a part of the new."""
+    tables = []
+    for space in "xy":
+        nine.apply(at(ingress=(come(spaces(labels(ns=space))),)))
+        tables.append(policy_table(nine.told.policies("w1")))
+    texts = there_and_back(what, tables[1], tables[0])
+    with flooding(nine, "z/c", "x/a", source_port) as was_answered:
+        with loading(nine, "w1", texts) as wait_for_round:
+            for _ in range(200 // len(texts)):
+                wait_for_round()
+        assert not was_answered()
+    with flooding(nine, "y/c", "x/a", source_port) as was_answered:
+        asking = prober(nine, "y/c")
+        asking.begin([(address(nine, "x/a"), 80, "udp")], 1)  # its answer comes after the flood's first
+        assert asking.answered() == {0}
+        assert was_answered(), "did not test: no flood is ever answered"
+
+
+@contextmanager
+def flooding(nine: Nine, source: str, target: str, source_port: int) -> Iterator[Callable[[], bool]]:
+    """Send datagrams without a pause, until the yielded function is called. It tells whether one was answered."""
+    argv = [*inside(nine, source), sys.executable, "-c", FLOOD, address(nine, target), str(source_port)]
+    process = nine.lab["w1"].popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with process.stdin as orders, process.stdout as output:
+
+        def was_answered() -> bool:
+            orders.close()
+            return {b"answered\n": True, b"unanswered\n": False}[output.readline()]
+
+        assert output.readline() == b"sending\n"
+        yield was_answered
+    process.wait(timeout=5)
+
+
+def there_and_back(what: str, in_force: nft_table.NftTable, other: nft_table.NftTable) -> list[str]:
+    """Return the inputs for nft that lead to the other table and back, whole or by what changed."""
+    if what == "whole":
+        return [*replacements(other), *replacements(in_force)]
+    there, back = nft_table.difference(in_force, other), nft_table.difference(other, in_force)
+    assert there and back
+    return [there, back]
 
 
 @contextmanager

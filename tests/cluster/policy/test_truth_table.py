@@ -105,7 +105,7 @@ def test_who_reaches_whom(nine: Nine, case: str) -> None:
 
 def test_the_table_notices_a_rule_that_is_missing(nine: Nine) -> None:
     nine.apply(at())
-    nine.lab["w1"].run(["nft", "flush", "chain", "inet", "o8policy", "c_forward"])
+    nine.lab["w1"].run(["nft", "flush", "chain", "inet", "o8policy", "c_ingress"])
     assert any("got through" in line for line in nine.mismatches())
     nine.load()
     assert nine.mismatches() == [], "and puts it back when it is asked for again"

@@ -1,9 +1,13 @@
 """Turn the policies of a node's pods into the nft table ``inet o8policy``. Pure.
 
 A packet's link says which pod sends or receives it. So no source address can be forged, and the rules of a pod can be
-in force before it has an address. For each direction, a map leads from links to chains. A chain returns for traffic
-that it allows and ends with drop. Its name follows from its rules, so pods under the same policies share it. Each
-selection of peers has one set of addresses per family.
+in force before it has an address. For each direction, a map leads from links to chains. A chain accepts the traffic
+that it allows. Its name follows from its rules, so pods under the same policies share it. Each selection of peers has
+one set of addresses per family.
+
+The rest is dropped because the link is in a set of isolated ones, and not at the end of its chain. When a link gets
+another chain, a packet that is just inside the rules may find the new chain still empty, or none in the map. The set
+does not change then.
 
 The hook is ``forward``. There, the addresses of Services have already been translated to those of pods, and traffic
 between this node and its own pods (probes) does not pass at all. Established connections continue even if a policy no
@@ -76,7 +80,7 @@ def policy_table(policies: PodPolicies) -> NftTable:
             if clauses is not None:
                 rules = rules_of.get((clauses, address_field))
                 if rules is None:
-                    rules = rules_of[clauses, address_field] = (*_rules(clauses, address_field), "drop")
+                    rules = rules_of[clauses, address_field] = tuple(_rules(clauses, address_field))
                 name = f"{letter}_{hashlib.blake2b(repr(rules).encode(), digest_size=8).hexdigest()}"
                 chains[name] = NftChain(rules)
                 map_[link] = f"jump {name}"
@@ -91,6 +95,8 @@ def policy_table(policies: PodPolicies) -> NftTable:
             "own": NftSet("set", "type ifname . ifname", same_link),
             "ingress": NftSet("map", "type ifname : verdict", ingress),
             "egress": NftSet("map", "type ifname : verdict", egress),
+            "ingress_isolated": NftSet("set", "type ifname", dict.fromkeys(ingress, "")),
+            "egress_isolated": NftSet("set", "type ifname", dict.fromkeys(egress, "")),
         },
     )
 
@@ -102,15 +108,8 @@ def _base_chains() -> dict[str, NftChain]:
     instead of giving up.
     """
     return {
-        "c_forward": NftChain(
-            (
-                "ct state established,related accept",
-                "iifname . oifname @own accept",
-                "iifname vmap @egress",
-                "oifname vmap @ingress",
-            ),
-            "type filter hook forward priority filter + 10",
-        ),
+        "c_egress": _direction_chain("egress", "iifname"),
+        "c_ingress": _direction_chain("ingress", "oifname"),
         "c_input": NftChain(
             (f'ip daddr {GATEWAY} iifname != "lo" iifname != "o8*" drop',),
             "type filter hook input priority filter + 10",
@@ -120,6 +119,19 @@ def _base_chains() -> dict[str, NftChain]:
             "type filter hook output priority filter + 10",
         ),
     }
+
+
+def _direction_chain(direction: str, link_field: str) -> NftChain:
+    """Return the base chain of one direction. What it accepts must still pass that of the other."""
+    return NftChain(
+        (
+            "ct state established,related accept",
+            "iifname . oifname @own accept",
+            f"{link_field} vmap @{direction}",
+            f"{link_field} @{direction}_isolated drop",
+        ),
+        "type filter hook forward priority filter + 10",
+    )
 
 
 def _sets(policies: PodPolicies) -> Mapping[str, NftSet]:
@@ -148,7 +160,7 @@ def _rules(clauses: tuple[AllowedTraffic, ...], address_field: str) -> Iterator[
     for clause in sorted(clauses, key=repr):
         for address in _addresses(clause, address_field):
             for port in _matches(clause.ports):
-                yield " ".join(filter(None, (address, port, "return")))
+                yield " ".join(filter(None, (address, port, "accept")))
 
 
 def _addresses(clause: AllowedTraffic, address_field: str) -> Iterator[str]:

@@ -23,8 +23,8 @@ class Packet(msgspec.Struct, frozen=True):
 
 
 def passes(table: dict[str, Any], packet: Packet) -> bool:
-    """Tell whether chain c_forward lets the packet pass. ``table`` is a table as ``nft_model.apply`` returns it."""
-    return _run(table, "c_forward", packet) != "drop"
+    """Tell whether both directions let the packet pass. ``table`` is a table as ``nft_model.apply`` returns it."""
+    return all(_run(table, chain, packet) != "drop" for chain in ("c_egress", "c_ingress"))
 
 
 def _run(table: dict[str, Any], chain: str, packet: Packet) -> str:
@@ -32,8 +32,6 @@ def _run(table: dict[str, Any], chain: str, packet: Packet) -> str:
         verdict = _verdict(table, re.sub(r' comment "\w+"$', "", rule), packet)
         if verdict in ("accept", "drop"):
             return verdict
-        if verdict == "return":
-            return ""
     return ""
 
 
@@ -42,10 +40,11 @@ def _verdict(table: dict[str, Any], rule: str, packet: Packet) -> str:
         return ""  # the packet begins a new connection
     if rule == "iifname . oifname @own accept":
         return "accept" if f'"{packet.came}" . "{packet.goes}"' in table["collections"]["own"] else ""
-    vmap_match = re.fullmatch(r"([io])ifname vmap @(\w+)", rule)
-    if vmap_match:
-        link = packet.came if vmap_match[1] == "i" else packet.goes
-        jump = table["collections"][vmap_match[2]].get(f'"{link}"', "")
+    links = {"iifname": f'"{packet.came}"', "oifname": f'"{packet.goes}"'}
+    if set_match := re.fullmatch(r"([io]ifname) @(\w+) drop", rule):
+        return "drop" if links[set_match[1]] in table["collections"][set_match[2]] else ""
+    if vmap_match := re.fullmatch(r"([io]ifname) vmap @(\w+)", rule):
+        jump = table["collections"][vmap_match[2]].get(links[vmap_match[1]], "")
         return _run(table, jump.removeprefix("jump "), packet) if jump else ""
     *matches, verdict = re.findall(
         r"ip6? [sd]addr(?: \. meta l4proto \. th dport)? (?:@\w+|\{[^}]*\})|\w+ dport \{[^}]*\}|meta l4proto \w+|\w+",
