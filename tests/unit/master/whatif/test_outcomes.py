@@ -51,7 +51,11 @@ async def really_drain(live, name):
 
 async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live, autojump_clock):
     live.add_nodes("w1", cpu="8")
-    await live.create(workload("web", 3, "2"), workload("db", 1), service("db"), service("web"), samples.pod("bare"))
+    # On w3, db would take the room of a web pod, and the result would depend on which of them comes first.
+    not_w3 = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["w3"]}]}
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [not_w3]}}}
+    db = workload("db", 1, affinity=affinity)
+    await live.create(workload("web", 3, "2"), db, service("db"), service("web"), samples.pod("bare"))
     live.add_nodes("w2", cpu="3")
     live.add_nodes("w3", cpu="2")
     await live.create(workload("agent", cpu="0", kind="DaemonSet"))
