@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import gzip
 import io
+import os
 import shutil
 import tarfile
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from stat import S_IFREG
 from typing import NamedTuple
 
 from orchestr8.release.manifest import BadRelease
@@ -80,6 +82,45 @@ def unpack(archive: Tarball, folder: Path) -> None:
                 target.chmod(_mode(bool(member.mode & 0o100)))
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, FileExistsError) as error:
         raise BadRelease(f"the release's archive cannot be unpacked ({error}): build it anew") from error
+
+
+def reuse_tree(source: Path, target: Path, tree_bytes: int, *, without: str) -> bool:
+    """Fill an empty directory from an unpacked tree, except for one file at its top. Raises OSError.
+
+    Return False and do nothing if another user could change the files, or if they do not add up to ``tree_bytes``, as
+    after a cache cleaner has removed some.
+    """
+    files = {name: status for name, status in _files_below(source, "") if name != without}
+    modes = {S_IFREG | _mode(executable) for executable in (True, False)}
+    if sum(status.st_size for status in files.values()) != tree_bytes or any(
+        status.st_mode not in modes or status.st_uid != os.geteuid() for status in files.values()
+    ):
+        return False
+    # Under SELinux a link would keep the label of the cache, from which systemd runs nothing.
+    can_link = not Path("/sys/fs/selinux/enforce").exists()
+    created = {target}
+    for name in files:
+        _make_folders((target / name).parent, created)
+        if not (can_link and _link(source / name, target / name)):
+            shutil.copy(source / name, target / name)
+    return True
+
+
+def _link(source: Path, target: Path) -> bool:
+    try:
+        target.hardlink_to(source)
+    except OSError:  # the directories are on different mounts
+        return False
+    return True
+
+
+def _files_below(root: Path, prefix: str) -> Iterator[tuple[str, os.stat_result]]:
+    with os.scandir(root / prefix) as entries:
+        for entry in entries:
+            if entry.is_dir(follow_symlinks=False):
+                yield from _files_below(root, f"{prefix}{entry.name}/")
+            else:
+                yield prefix + entry.name, entry.stat(follow_symlinks=False)
 
 
 def _checked_name(member: tarfile.TarInfo) -> list[str]:

@@ -43,9 +43,13 @@ class Release:
     manifest: ReleaseManifest
     content: bytes
 
-    def unpack(self, folder: Path) -> None:
-        """Unpack the tree into an empty folder, with the file itself in it. Raises BadRelease and OSError."""
-        archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
+    def unpack(self, folder: Path, unpacked: Path | None = None) -> None:
+        """Unpack the tree into an empty directory, with the file itself in it. Raises BadRelease and OSError.
+
+        ``unpacked`` is the tree of this release that the program runs from. If it is intact, its files are reused.
+        """
+        if unpacked is None or not archive.reuse_tree(unpacked, folder, self.manifest.tree_bytes, without=tree.FILE):
+            archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
         (folder / tree.FILE).write_bytes(self.content)
         (folder / tree.FILE).chmod(0o755)
 

@@ -58,10 +58,11 @@ class Versions:
             raise NotFound(f"version {version!r} is not in {self.folder}: install its file first")
         return self.folder / version / tree.FILE
 
-    def place(self, release: Release) -> Path:
+    def place(self, release: Release, unpacked: Path | None = None) -> Path:
         """Unpack the release beside the others, unless it is there, and return its tree. Nothing is switched.
 
-        Raises BadRelease and StorageFull, and Conflict if another build of the same version is in use.
+        ``unpacked``: see ``Release.unpack``. Raises BadRelease and StorageFull, and Conflict if another build of the
+        same version is in use.
         """
         check_architecture(release.manifest, own_architecture())
         version = release.manifest.version
@@ -76,7 +77,7 @@ class Versions:
             if target.exists():
                 self._remove(version)
             try:
-                self._unpack(release, new)
+                self._unpack(release, new, unpacked)
                 new.rename(target)
             finally:
                 shutil.rmtree(new, ignore_errors=True)
@@ -118,7 +119,7 @@ class Versions:
         link = self.folder / name
         return link.readlink().name if link.is_symlink() and link.is_dir() else None
 
-    def _unpack(self, release: Release, new: Path) -> None:
+    def _unpack(self, release: Release, new: Path, unpacked: Path | None) -> None:
         needed_bytes = release.manifest.tree_bytes + len(release.content)
         full = StorageFull(
             f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.folder}, "
@@ -128,7 +129,7 @@ class Versions:
             raise full
         try:
             make_open_folder(new)
-            release.unpack(new)
+            release.unpack(new, unpacked)
             sync(new, whole_file_system=True)
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):

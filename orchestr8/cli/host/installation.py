@@ -25,7 +25,7 @@ def place_program() -> None:
     with reporting_errors(of_api=False):
         version = file.read_manifest(source).version
         if source.parent != installed.folder / version:
-            installed.place(file.load(source, keys.trusted_keys()))
+            installed.place(file.load(source, keys.trusted_keys()), unpacked=source.parent)
         before = installed.current()
         installed.switch(version)
     if before != version:

@@ -79,7 +79,7 @@ def test_a_file_for_other_hosts_is_refused(versions, release):
 
 
 def test_a_full_disk_and_a_crash_leave_nothing_behind(versions, release, monkeypatch):
-    def fill(self, folder):
+    def fill(self, folder, unpacked):
         (folder / "half").touch()
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -98,3 +98,22 @@ def test_one_change_at_a_time(versions, release):
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(Conflict, match="another install or upgrade"):
             versions.switch("0.2.0")
+
+
+@pytest.mark.parametrize("damage", ["none", "missing file", "writable by others"])
+def test_an_unpacked_tree_is_reused_only_if_it_is_intact(versions, release, tmp_path, damage):
+    loaded, unpacked = release("0.9.0"), tmp_path / "cache"
+    unpacked.mkdir()
+    loaded.unpack(unpacked)
+    intact = {path.relative_to(unpacked): path.stat().st_mode for path in unpacked.rglob("*")}
+    command = unpacked / "bin/orchestr8"
+    inode = command.stat().st_ino
+    if damage == "missing file":
+        command.rename(tmp_path / "removed")
+    elif damage == "writable by others":
+        command.chmod(0o777)
+    placed = versions.place(loaded, unpacked)
+    assert {path.relative_to(placed): path.stat().st_mode for path in placed.rglob("*")} == intact
+    assert ((placed / "bin/orchestr8").stat().st_ino == inode) == (damage == "none")
+    versions.switch("0.9.0")
+    assert running(versions) == "0.9.0"
