@@ -8,13 +8,15 @@ ends the process with its cause logged, and systemd starts it again. Protocol of
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import signal
 import socket
 import sys
+import threading
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Protocol
 
 import trio
@@ -26,6 +28,9 @@ from orchestr8.logs import get_logger
 _SWITCH_SECONDS = 0.001  # how long a computing thread may keep the others waiting; Python's own limit is 5 ms
 # New objects between two garbage collections. With Python's 700, those of requests under way are walked repeatedly.
 _YOUNG_OBJECTS = 5_000
+_START_CHECK_SECONDS, _START_CHECKS_MAX = 5.0, 360
+_START_EXTENSION_SECONDS = 60
+_WORKING_CPU_SECONDS = 0.05  # between two checks; a process that only waits uses less
 
 
 class Notify(Protocol):
@@ -113,15 +118,51 @@ async def run_role(
     # While a thread writes a snapshot, the event loop must not wait long for its turn after each system call.
     sys.setswitchinterval(_SWITCH_SECONDS)
     gc.set_threshold(_YOUNG_OBJECTS, 3)
-    # Code and a master's state stay for good, so the garbage collector need not look at them again.
     sockets = KeptSockets(environment.notify_socket, environment.sockets)
-    lifetime = Lifetime(notifier(environment.notify_socket), at_ready=gc.freeze, sockets=sockets)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(_obey_signals, lifetime, grace_seconds, reload, nursery.cancel_scope)
-        if environment.watchdog_seconds:
-            nursery.start_soon(_feed_watchdog, lifetime, environment.watchdog_seconds / 3)
-        await role(lifetime)
-        nursery.cancel_scope.cancel()
+    with extended_start_timeout(environment.notify_socket) as started:
+
+        def at_ready() -> None:
+            started.set()
+            gc.freeze()  # code and a master's state stay for good, so the garbage collector need not scan them again
+
+        lifetime = Lifetime(notifier(environment.notify_socket), at_ready, sockets)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(_obey_signals, lifetime, grace_seconds, reload, nursery.cancel_scope)
+            if environment.watchdog_seconds:
+                nursery.start_soon(_feed_watchdog, lifetime, environment.watchdog_seconds / 3)
+            await role(lifetime)
+            nursery.cancel_scope.cancel()
+
+
+@contextlib.contextmanager
+def extended_start_timeout(notify_socket: str) -> Iterator[threading.Event]:
+    """Extend systemd's start timeout while this process makes progress, until the block ends or the event is set.
+
+    A thread does this, because loading code and state blocks the event loop.
+    """
+    started = threading.Event()
+    if notify_socket:
+        threading.Thread(target=extend_while_working, args=(notifier(notify_socket), started), daemon=True).start()
+    try:
+        yield started
+    finally:
+        started.set()
+
+
+def extend_while_working(
+    notify: Notify,
+    started: threading.Event,
+    cpu_seconds: Callable[[], float] = time.process_time,
+    check_seconds: float = _START_CHECK_SECONDS,
+) -> None:
+    """Send the extensions. A process that only waits gets none, and one that spins gets none after half an hour."""
+    used = cpu_seconds()
+    for _ in range(_START_CHECKS_MAX):
+        if started.wait(check_seconds):
+            return
+        before, used = used, cpu_seconds()
+        if used - before >= _WORKING_CPU_SECONDS:
+            notify(EXTEND_TIMEOUT_USEC=str(_START_EXTENSION_SECONDS * 1_000_000))
 
 
 def notifier(notify_socket: str) -> Notify:

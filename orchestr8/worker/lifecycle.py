@@ -21,7 +21,7 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 
 _PID, _MARK = "pid", "shutdown"
-_ASK_SECONDS = 5.0
+ASK_SECONDS = 60.0  # a host that shuts down is busy stopping everything else, and systemd answers late
 
 
 @contextmanager
@@ -64,7 +64,7 @@ async def host_shuts_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> bool:
     if not await trio.Path(systemd).is_dir():
         return False
     try:
-        with trio.fail_after(_ASK_SECONDS):
+        with trio.fail_after(ASK_SECONDS):
             done = await trio.run_process(
                 ["systemctl", "is-system-running"], check=False, capture_stdout=True, stderr=subprocess.DEVNULL
             )

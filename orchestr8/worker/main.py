@@ -92,10 +92,12 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
             shutdown = await nursery.start(agent)
             lifetime.ready(f"node {worker.name} runs its pods")
             await lifetime.stopping.wait()
+            lifetime.extend_stop(lifecycle.ASK_SECONDS + worker.stop_grace_seconds)
             if await lifecycle.host_shuts_down(run_dir):
                 lifetime.extend_stop(shutdown.seconds + worker.stop_grace_seconds)
                 await shutdown.run()
             else:
+                lifetime.extend_stop(worker.stop_grace_seconds)
                 await shutdown.leave()
             nursery.cancel_scope.cancel()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import signal
 import socket
@@ -17,7 +18,7 @@ import trio.testing
 
 from orchestr8.config import SystemdEnvironment
 from orchestr8.errors import ConfigError
-from orchestr8.supervise import KeptSockets, Lifetime, run_role
+from orchestr8.supervise import KeptSockets, Lifetime, extend_while_working, run_role
 
 
 @pytest.fixture
@@ -183,3 +184,21 @@ def test_sockets_are_given_to_systemd_and_taken_back_once(tmp_path: Path) -> Non
             assert taken.getsockname() == mine.getsockname()
         assert later.take("dns-udp") is None
     KeptSockets().keep("dns-udp", 0)  # nobody to give it to
+
+
+def test_the_start_timeout_is_extended_only_while_the_process_works() -> None:
+    readings, ready, sent = [0.0, 1.0, 1.001, 1.002, 3.0], threading.Event(), []
+
+    def cpu_seconds() -> float:
+        if len(readings) == 1:
+            ready.set()
+        return readings.pop(0)
+
+    extend_while_working(lambda **fields: sent.append((len(readings), fields)), ready, cpu_seconds, 0)
+    assert sent == [(3, {"EXTEND_TIMEOUT_USEC": "60000000"}), (0, {"EXTEND_TIMEOUT_USEC": "60000000"})]
+
+
+def test_a_start_that_spins_forever_is_not_extended_forever() -> None:
+    sent = []
+    extend_while_working(lambda **fields: sent.append(fields), threading.Event(), itertools.count().__next__, 0)
+    assert len(sent) == 360

@@ -211,10 +211,13 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
 @contextmanager
 def _loading_role() -> Iterator[None]:
     """Import a role's code out of the garbage collector's sight: it stays for good, and to walk it is a tenth of the
-    start."""
+    start. On a slow host the import alone can exceed systemd's start timeout."""
     gc.disable()
     try:
-        yield
+        from orchestr8 import config, supervise
+
+        with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
+            yield
     finally:
         gc.freeze()
         gc.enable()
