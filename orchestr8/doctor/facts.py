@@ -16,7 +16,17 @@ import time
 from pathlib import Path
 
 from orchestr8.config import SYSTEMD_DIR, MasterSection, WorkerSection
-from orchestr8.doctor.model import TOOLS, CgroupFacts, CheckedHost, DiskFacts, MasterFacts, PodmanApi, WorkerFacts
+from orchestr8.doctor.model import (
+    APPARMOR_PROFILE,
+    TOOLS,
+    AppArmorState,
+    CgroupFacts,
+    CheckedHost,
+    DiskFacts,
+    MasterFacts,
+    PodmanApi,
+    WorkerFacts,
+)
 
 CGROUPS = Path("/sys/fs/cgroup")
 _SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as the worker's unit has it
@@ -69,7 +79,21 @@ def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
         rp_filters={file.parent.name: int(_text(file) or 0) for file in _NET.glob("ipv4/conf/*/rp_filter")},
         filters_bridges=_text(_NET / "bridge/bridge-nf-call-iptables").strip() == "1",
         resolv_conf=resolv_conf(),
+        apparmor=apparmor(),
+        selinux_enforcing=_text(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )
+
+
+def apparmor() -> AppArmorState:
+    """Return the state of AppArmor. Podman uses it only if the kernel has it and its parser is installed."""
+    if not _text(Path("/sys/module/apparmor/parameters/enabled")).startswith("Y") or apparmor_parser() is None:
+        return "off"
+    profiles = _text(Path("/sys/kernel/security/apparmor/profiles")).splitlines()
+    return "loaded" if any(line.startswith(f"{APPARMOR_PROFILE} (") for line in profiles) else "not loaded"
+
+
+def apparmor_parser() -> str | None:
+    return shutil.which("apparmor_parser", path=_SBIN)
 
 
 def cgroups(root: Path = CGROUPS) -> CgroupFacts:

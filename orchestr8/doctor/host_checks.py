@@ -13,8 +13,10 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from orchestr8.doctor.model import (
+    APPARMOR_PROFILE,
     PACKAGES,
     TOOLS,
+    AppArmorState,
     CgroupFacts,
     CheckedHost,
     CheckResult,
@@ -203,6 +205,9 @@ def _of_worker(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResult]:
     yield _tools(name, worker.missing_tools)
     if "nft" not in worker.missing_tools:
         yield _nft(name, worker)
+    yield _apparmor(host, worker.apparmor)
+    if worker.selinux_enforcing:
+        yield _selinux(name)
     yield _swap(name, worker.swaps)
     if worker.forwards:
         yield _result("IP forwarding", "on")
@@ -280,6 +285,27 @@ def _nft(name: str, worker: WorkerFacts) -> CheckResult:
     cause = f"the kernel takes no rules of nftables, so Services do not work ({worker.nft_error})"
     remedy = "modprobe nf_tables  # after an upgrade of the kernel: reboot"
     return _result("nftables", "fails", _problem("node", name, "NoNftables", cause, remedy, FAILURE))
+
+
+def _apparmor(host: CheckedHost, state: AppArmorState) -> CheckResult:
+    if state != "not loaded" or not host.running:
+        return _result("AppArmor", "off" if state == "off" else "on")
+    cause = (
+        f"the AppArmor profile {APPARMOR_PROFILE} is not loaded, so the processes of a container with"
+        " allowPrivilegeEscalation: false may be unable to signal each other"
+    )
+    remedy = "orchestr8 install && systemctl restart orchestr8-worker  # the worker logs why loading fails"
+    return _result("AppArmor", "no profile", _problem("node", host.name, "NoAppArmorProfile", cause, remedy))
+
+
+def _selinux(name: str) -> CheckResult:
+    cause = (
+        "it enforces SELinux, which orchestr8 is not tested with. The volumes that orchestr8 creates are labelled for"
+        " containers; hostPath, local, NFS and image volumes and the ingress proxy's files are not, and seLinuxOptions"
+        " is ignored"
+    )
+    remedy = "ausearch -m avc -ts recent  # lists denials; label a hostPath with: chcon -R -t container_file_t PATH"
+    return _result("SELinux", "enforcing", _problem("node", name, "SELinuxUntested", cause, remedy))
 
 
 def _swap(name: str, swaps: Sequence[str]) -> CheckResult:

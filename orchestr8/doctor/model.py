@@ -17,6 +17,9 @@ PACKAGES = {
         *("wireguard-tools", "ca-certificates"),
     ),
 }
+APPARMOR_PROFILE = "orchestr8-default"
+# Whether Podman uses AppArmor on a host, and if so, whether our profile is in the kernel.
+AppArmorState = Literal["off", "loaded", "not loaded"]
 # program -> Debian's package
 TOOLS = {
     "nft": "nftables",
@@ -112,6 +115,8 @@ class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
     rp_filters: Mapping[str, int]
     filters_bridges: bool
     resolv_conf: str
+    apparmor: AppArmorState = "off"
+    selinux_enforcing: bool = False
 
 
 class CheckedHost(msgspec.Struct, frozen=True, kw_only=True):

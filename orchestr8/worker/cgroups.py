@@ -45,7 +45,7 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def whole_host(cls) -> ControlGroup:
         """Return the group at the top of what this host sees."""
-        if (ROOT / "cgroup.controllers").exists():
+        if is_unified():
             return cls.at(ROOT)
         return cls(memory=ROOT / "memory", cpu=ROOT / "cpuacct", pids=ROOT / "pids")
 
@@ -82,6 +82,11 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
     def processes_limit(self) -> int | None:
         """Return the limit of processes and threads; None: no limit."""
         return _number(self.pids, "pids.max")
+
+
+def is_unified() -> bool:
+    """Return whether the host uses control groups of version 2."""
+    return (ROOT / "cgroup.controllers").exists()
 
 
 def kernel_text(path: str) -> str:

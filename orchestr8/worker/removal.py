@@ -7,6 +7,7 @@ mounted in them: a pod's hostPath volume is the host's own folder, a share someb
 
 from __future__ import annotations
 
+import contextlib
 import json
 import random
 import subprocess
@@ -29,6 +30,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.images import garbage_collection, pull_records
 from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
+from orchestr8.worker.runtime import apparmor, pod_groups
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, LABEL_POD_UID
 from orchestr8.worker.runtime.image_store import RegistryTrust
 from orchestr8.worker.runtime.log_folders import LogFolders
@@ -98,6 +100,17 @@ def mounted_by_others(settings: WorkerSettings, folders: tuple[Path, ...]) -> li
     own_folders = (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir))
     targets = [target for folder in folders for target in kernel.mounted_below(folder)]
     return [target for target in targets if not any(Path(target).is_relative_to(each) for each in own_folders)]
+
+
+def remove_confinement() -> None:
+    """Remove the pods' control groups and AppArmor profile, unless pods are left that still depend on them."""
+    listing = ["podman", "pod", "ls", "--quiet", "--filter", f"label={LABEL_POD_UID}"]
+    with contextlib.suppress(FileNotFoundError):
+        pods = subprocess.run(listing, capture_output=True, check=False)
+        if pods.returncode or pods.stdout.strip():
+            return
+    pod_groups.remove_all()
+    apparmor.unload()
 
 
 def forget_registries() -> None:

@@ -83,6 +83,7 @@ class FakeRuntime:
         self.available = True
         self.hangs = False
         self.fail: Fail = lambda verb: None
+        self.all_pods_limits = ResourceLimits()
         self._nursery = nursery
         self._clock = clock
         self._random = random
@@ -226,6 +227,9 @@ class FakeRuntime:
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         await self._verb("limit_pod")
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        self.all_pods_limits = limits
 
     def limits(self, container_id: str) -> ResourceLimits:
         """Return the limits that are in force."""

@@ -133,9 +133,10 @@ def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
 
 
 def remove_worker_from_kernel(settings: WorkerSettings) -> None:
-    """Remove the network and the mounts of a worker that has stopped, and what it has told Podman of registries."""
+    """Remove the network, mounts, control groups, AppArmor profile and registry settings of a stopped worker."""
     trio.run(removal.remove_network, settings)
     removal.unmount(settings)
+    removal.remove_confinement()
     removal.forget_registries()
 
 

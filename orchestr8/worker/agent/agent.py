@@ -49,6 +49,7 @@ from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, Heartbeat
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
+from orchestr8.worker.agent.node.allocatable_limit import enforce_allocatable
 from orchestr8.worker.agent.node.capacity import allocatable
 from orchestr8.worker.agent.node.dns_data import dns_data
 from orchestr8.worker.agent.node.examination import examination_service
@@ -121,7 +122,7 @@ async def run_on(
     )
     link = MasterLink(settings.masters, load_addresses(await host.load(MASTERS_FILE)), clock, random)
     tasks: dict[str, PodTask] = {}  # by pod uid
-    status_due, services_due = Wakeup(), Wakeup()
+    status_due, services_due, limit_due = Wakeup(), Wakeup(), Wakeup()
 
     def connection() -> RpcConnection | None:
         return link.connection
@@ -221,6 +222,7 @@ async def run_on(
             newest.changed.set()
             loader.changed()
             services_due.set()
+            limit_due.set()
             policies.changed()
             names.update(dns_data(assignments(), settings.node_name, network.node_ips(), network.service_cidr))
             pods.reconcile(before=before, confirmed=confirmed)
@@ -277,6 +279,7 @@ async def run_on(
         nursery.start_soon(names.run, host.resolv_conf)
         nursery.start_soon(status.run)
         nursery.start_soon(pressure.run, tasks)
+        nursery.start_soon(enforce_allocatable, context, limit_due)
         nursery.start_soon(pods.admit_periodically)
         nursery.start_soon(LocalStorageEviction(host, runtime).run, tasks)
         nursery.start_soon(usage.run)

@@ -90,6 +90,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     """Mount a path of the host, with everything that is mounted below it. ``propagation`` is named as in mount(8).
 
     If ``idmapped``, a sandbox with users of its own sees files' owners as they are on the host, not as unknown users.
+    With ``relabel``, the files get the SELinux label that containers may use, on hosts that have SELinux.
     """
 
     source: str
@@ -97,6 +98,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool = False
     propagation: str = "rprivate"
     idmapped: bool = False
+    relabel: bool = False
 
 
 class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,6 +143,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     CDI devices (``vendor.com/class=name``). ``stop_signal`` is a name such as SIGUSR1; if it is empty, the image's
     signal or SIGTERM is used. ``process_namespace`` is the id of a running container whose processes this one sees and
     signals; if it is empty, the container has a process namespace of its own. ``in_pod_group``: see ``limit_pod``.
+    ``image_variables`` are the names of the environment variables that the image sets.
     """
 
     name: str
@@ -149,6 +152,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()
     env: Mapping[str, str] = {}
+    image_variables: frozenset[str] = frozenset()
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
     limits: ResourceLimits = ResourceLimits()
@@ -309,6 +313,10 @@ class Runtime(Protocol):
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         """Limit what the pod's containers ``in_pod_group`` use together, until a reboot. Raise RuntimeFailed."""
+        ...
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        """Limit what the containers of all pods use together, until a reboot. Raise RuntimeFailed."""
         ...
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:

@@ -22,7 +22,8 @@ class ImagePullFailed(Orchestr8Error):
 class Image(msgspec.Struct, frozen=True, kw_only=True):
     """Describe an image on the node.
 
-    ``user`` is the user of its processes unless a container says otherwise, or empty for root; only ``find`` sets it.
+    ``user`` is the user of its processes unless a container says otherwise, or empty for root. ``variables`` are
+    the names of its environment variables. Only ``find`` sets these two.
     ``digest`` is that of the manifest with which the image came. ``used`` tells whether any container is made of it;
     only lists set it.
     """
@@ -31,6 +32,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]
     size_bytes: int
     user: str = ""
+    variables: frozenset[str] = frozenset()
     digest: str = ""
     used: bool = False
 

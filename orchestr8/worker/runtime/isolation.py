@@ -4,7 +4,7 @@ it.
 Without further settings a container has Podman's own seccomp filter, a masked /proc and few capabilities. The runtime
 takes nothing else away and adds nothing of its own: the agent decides whether a pod may have what it asks for. Reading
 blocks, but only on files of /proc and /sys. Sources: OCI runtime specification, "Linux resources"; Linux,
-cgroup-v2.rst. The conversion of shares to weights is crun's.
+cgroup-v2.rst. Shares are converted to weights as the kubelet does for pods.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.worker.cgroups import ROOT, ControlGroup
+from orchestr8.worker.cgroups import ControlGroup, is_unified
 
 UNCONFINED = "unconfined"
 
@@ -61,6 +61,7 @@ def security_body(rights: ContainerSecurity) -> dict[str, Any]:
 
 
 CPU_PERIOD_MICROSECONDS = 100_000
+CPU_SHARES_PER_CORE, CPU_SHARES_MIN, CPU_SHARES_MAX = 1024, 2, 262_144
 
 
 class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,22 +72,33 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
     cpu_shares: int = 0
 
 
-def oci_resources(limits: ResourceLimits) -> dict[str, Any]:
-    """Return the limits as the OCI specification defines them, without any swap beyond the memory."""
+def oci_resources(limits: ResourceLimits, *, cgroup_v2: bool) -> dict[str, Any]:
+    """Return the limits as the OCI specification defines them, without any swap beyond the memory.
+
+    With cgroup version 2 the weight is given directly. crun 1.23 changed how it converts shares, so containers would
+    otherwise be weighted on another scale than pod groups, and than containers that started before an upgrade of crun.
+    """
     body: dict[str, Any] = {}
     if limits.memory_bytes:
         body["memory"] = {"limit": limits.memory_bytes, "swap": limits.memory_bytes}
     cpu: dict[str, int] = {}
     if limits.cpu_millis:
         cpu = {"quota": limits.cpu_millis * CPU_PERIOD_MICROSECONDS // 1000, "period": CPU_PERIOD_MICROSECONDS}
-    if limits.cpu_shares:
+    if limits.cpu_shares and cgroup_v2:
+        body["unified"] = {"cpu.weight": str(cpu_weight(limits.cpu_shares))}
+    elif limits.cpu_shares:
         cpu["shares"] = limits.cpu_shares
     return body | ({"cpu": cpu} if cpu else {})
 
 
+def cpu_shares(millis: int) -> int:
+    """Convert a CPU request to the shares of cgroup version 1."""
+    return max(CPU_SHARES_MIN, millis * CPU_SHARES_PER_CORE // 1000)
+
+
 def cpu_weight(shares: int) -> int:
     """Convert the shares of cgroup version 1 to the weight of version 2."""
-    return 1 + (shares - 2) * 9999 // 262142
+    return 1 + (min(shares, CPU_SHARES_MAX) - CPU_SHARES_MIN) * 9999 // (CPU_SHARES_MAX - CPU_SHARES_MIN)
 
 
 def are_limits_applied(pid: int, limits: ResourceLimits) -> bool:
@@ -140,13 +152,13 @@ class ProcessLimits(msgspec.Struct, frozen=True, kw_only=True):
 
     Podman's own defaults are above what a confined root may set, and then no container starts at all. So never ask for
     more. ``rlimits`` maps names to values that must be set, soft and hard alike. No ``oom_score_adj`` below
-    ``oom_score_min`` is allowed. With ``oom_groups`` the kernel can kill all processes of a container together when it
-    runs out of memory, which takes control groups of version 2.
+    ``oom_score_min`` is allowed. With ``cgroup_v2`` the kernel can kill all processes of a container together when it
+    runs out of memory.
     """
 
     rlimits: dict[str, int]
     oom_score_min: int
-    oom_groups: bool = False
+    cgroup_v2: bool = False
 
 
 def process_limits() -> ProcessLimits:
@@ -160,5 +172,5 @@ def process_limits() -> ProcessLimits:
     return ProcessLimits(
         rlimits={name: min(value, _RLIMIT_MAX) for name, value in hard.items() if value != resource.RLIM_INFINITY},
         oom_score_min=_OOM_SCORE_MIN if powerful else int(Path("/proc/self/oom_score_adj").read_text()),
-        oom_groups=(ROOT / "cgroup.controllers").exists(),
+        cgroup_v2=is_unified(),
     )

@@ -1,7 +1,9 @@
-"""Keep a control group for a pod, in which its containers share limits.
+"""Manage the control groups of pods: one for all pods together, and one for each pod with pod-level resources.
 
-Podman's own group for a pod is lost by version 4.3 in a reboot, so ours is only named as the parent of each container.
-Where systemd manages control groups it is a slice, otherwise a folder that we write ourselves. A reboot removes either.
+The group of all pods does the job of the kubelet's ``kubepods``. It has another name, because a kubelet on the same
+host would kill the pods that it finds there and does not know. Podman 4.3 loses its own group for a pod in a reboot, so
+ours are only named as the parent of each container. Where systemd manages control groups they are slices; otherwise
+they are directories that we write ourselves. A reboot removes both kinds.
 Sources: Linux, cgroup-v2.rst and scheduler/sched-bwc.rst; systemd.resource-control(5).
 """
 
@@ -14,111 +16,169 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import msgspec
 import trio
 
-from orchestr8.worker.cgroups import ROOT, ControlGroup
+from orchestr8.worker.cgroups import ROOT, ControlGroup, is_unified
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
-from orchestr8.worker.runtime.isolation import CPU_PERIOD_MICROSECONDS, ResourceLimits, cpu_weight
+from orchestr8.worker.runtime.isolation import CPU_PERIOD_MICROSECONDS, CPU_SHARES_MAX, ResourceLimits, cpu_weight
 
+_ALL_PODS = "o8pods"
 _SLICE_SETTINGS = Path("/run/systemd/system.control")  # where set-property keeps them
-_SYSTEMCTL_SECONDS = 30
-_SHARES_MAX = 262_144
+_SYSTEMCTL_SECONDS = 120
+_DEFAULT_WEIGHT = 100
+
+
+class _Group(msgspec.Struct, frozen=True):
+    """A control group. ``path`` is relative to the root of a hierarchy."""
+
+    path: str
+
+    @property
+    def is_slice(self) -> bool:
+        return self.path.endswith(".slice")
+
+    @property
+    def name(self) -> str:
+        """Return the name by which Podman and systemd know the group."""
+        return self.path.rpartition("/")[2] if self.is_slice else f"/{self.path}"
+
+    def directory(self, controller: str) -> Path:
+        return ROOT / self.path if is_unified() else ROOT / controller / self.path
 
 
 class PodGroups:
-    """Name, limit and remove the groups."""
+    """Names, limits and removes the groups."""
 
     def __init__(self, client: PodmanClient) -> None:
         self._client = client
         self._manager = ""
+        self._asking = trio.Lock()
 
-    async def parent(self, pod_uid: str) -> str:
-        """Return the group as Podman wants it named. Podman is asked once who manages groups, which takes long."""
-        if not self._manager:
-            self._manager = (await self._client.call("GET", "/info")).json()["host"]["cgroupManager"]
-        return _slice(pod_uid) if self._manager == "systemd" else f"/{_folder(pod_uid)}"
+    async def parent(self, pod_uid: str | None) -> str:
+        """Return the name of the pod's own group, or with None the name of the group of all pods."""
+        return (await self._group(pod_uid)).name
 
-    async def limit(self, pod_uid: str, limits: ResourceLimits) -> None:
-        """Make the group if it is missing, and set its limits. Raise RuntimeFailed."""
-        parent = await self.parent(pod_uid)
+    async def limit(self, pod_uid: str | None, limits: ResourceLimits) -> None:
+        """Create the group if it is missing, and set its limits. Raise RuntimeFailed."""
+        group = await self._group(pod_uid)
+        # All pods together never get less CPU time than the host's services, as they would on a small host.
+        weight = max(cpu_weight(limits.cpu_shares), _DEFAULT_WEIGHT if pod_uid is None else 1)
         try:
-            await trio.to_thread.run_sync(_limit, parent, limits)
+            await trio.to_thread.run_sync(_limit, group, limits, weight)
         except (OSError, subprocess.SubprocessError) as error:
-            raise RuntimeFailed(f"the pod's control group cannot be limited: {error}") from error
+            raise RuntimeFailed(f"cannot set the limits of control group {group.name}: {error}") from error
 
     async def remove(self, pod_uid: str) -> None:
         """Remove the group of a pod that has no containers left, if it has one."""
-        with contextlib.suppress(OSError, subprocess.SubprocessError):  # an empty group does no harm
-            await trio.to_thread.run_sync(_remove, pod_uid)
+        groups = [group for systemd in (True, False) for group in _pod_groups(pod_uid, systemd=systemd)]
+        await trio.to_thread.run_sync(_remove, groups)
+
+    async def _group(self, pod_uid: str | None) -> _Group:
+        async with self._asking:  # the call is slow, so it is made only once
+            if not self._manager:
+                self._manager = (await self._client.call("GET", "/info")).json()["host"]["cgroupManager"]
+        systemd = self._manager == "systemd"
+        if pod_uid is None:
+            return _all_pods(systemd=systemd)
+        # A pod that was started before an upgrade keeps its group, so that its containers still share one limit.
+        current, older = _pod_groups(pod_uid, systemd=systemd)
+        return older if older.directory("memory").exists() else current
 
 
-def _name(pod_uid: str) -> str:
-    return "pod" + re.sub(r"[^0-9A-Za-z]", "_", pod_uid)  # a dash would nest slices
+def remove_all() -> None:
+    """Remove the groups of all pods. Stopping a slice kills its processes, so no pod may be left."""
+    settings = _SLICE_SETTINGS.glob(f"{_ALL_PODS}-*.slice.d")
+    groups = [_Group(f"{_ALL_PODS}.slice/{each.stem}") for each in settings]
+    _remove([*groups, _all_pods(systemd=True), _all_pods(systemd=False)])
 
 
-def _slice(pod_uid: str) -> str:
-    return f"machine-{_name(pod_uid)}.slice"
+def _all_pods(*, systemd: bool) -> _Group:
+    return _Group(f"{_ALL_PODS}.slice" if systemd else _ALL_PODS)
 
 
-def _folder(pod_uid: str) -> str:
-    return f"libpod_parent/{_name(pod_uid)}"
+def _pod_groups(pod_uid: str, *, systemd: bool) -> tuple[_Group, _Group]:
+    """Return the pod's group, and the one that versions without a group of all pods gave it."""
+    name = "pod" + re.sub(r"[^0-9A-Za-z]", "_", pod_uid)  # a dash would nest slices
+    if systemd:
+        return _Group(f"{_ALL_PODS}.slice/{_ALL_PODS}-{name}.slice"), _Group(f"machine.slice/machine-{name}.slice")
+    return _Group(f"{_ALL_PODS}/{name}"), _Group(f"libpod_parent/{name}")
 
 
-def _limit(parent: str, limits: ResourceLimits) -> None:
-    is_slice, is_unified = parent.endswith(".slice"), (ROOT / "cgroup.controllers").exists()
-    path = f"machine.slice/{parent}" if is_slice else parent.lstrip("/")
-    memory, cpu = (ROOT / path, ROOT / path) if is_unified else (ROOT / "memory" / path, ROOT / "cpu" / path)
-    group = ControlGroup.at(memory)
-    if limits.memory_bytes and (used := group.memory_used() or 0) > limits.memory_bytes:
-        raise RuntimeFailed(f"the pod uses {used} bytes of memory, more than the new limit")
-    quota, shares = limits.cpu_millis * CPU_PERIOD_MICROSECONDS // 1000, min(limits.cpu_shares, _SHARES_MAX)
-    if quota and not is_unified:
-        _lower_quotas_below(cpu, quota)
-    if is_slice:
+def _limit(group: _Group, limits: ResourceLimits, weight: int) -> None:
+    """Set the limits. A group with a memory limit gets no swap, which would let it exceed the limit."""
+    memory, cpu = group.directory("memory"), group.directory("cpu")
+    if limits.memory_bytes and (used := ControlGroup.at(memory).memory_used() or 0) > limits.memory_bytes:
+        raise RuntimeFailed(f"{used} bytes of memory are in use, more than the new limit")
+    quota, shares = limits.cpu_millis * CPU_PERIOD_MICROSECONDS // 1000, min(limits.cpu_shares, CPU_SHARES_MAX)
+    if not is_unified():
+        _write_if_supported(memory / "memory.memsw.limit_in_bytes", -1)  # it may never be below the memory limit
+        if quota:
+            _lower_quotas_below(cpu, quota)
+    if group.is_slice:
         _systemctl(
-            *("set-property", "--runtime", parent, f"MemoryMax={limits.memory_bytes or 'infinity'}"),
+            *("set-property", "--runtime", group.name, f"MemoryMax={limits.memory_bytes or 'infinity'}"),
+            *([f"MemorySwapMax={0 if limits.memory_bytes else 'infinity'}"] if is_unified() else []),
             f"CPUQuota={limits.cpu_millis / 10}%" if quota else "CPUQuota=",
-            f"CPUWeight={cpu_weight(shares)}" if is_unified else f"CPUShares={shares}",
+            f"CPUWeight={weight}" if is_unified() else f"CPUShares={shares}",
         )
-    elif is_unified:
+    elif is_unified():
+        _enable_controllers(memory)
         _write(memory, {"memory.max": limits.memory_bytes or "max"})
-        _write(cpu, {"cpu.max": f"{quota or 'max'} {CPU_PERIOD_MICROSECONDS}", "cpu.weight": cpu_weight(shares)})
+        _write_if_supported(memory / "memory.swap.max", 0 if limits.memory_bytes else "max")
+        _write(cpu, {"cpu.max": f"{quota or 'max'} {CPU_PERIOD_MICROSECONDS}", "cpu.weight": weight})
     else:
         _write(memory, {"memory.limit_in_bytes": limits.memory_bytes or -1})
         _write(cpu, {"cpu.cfs_quota_us": quota or -1, "cpu.shares": shares})
+    if not is_unified():
+        _write_if_supported(memory / "memory.memsw.limit_in_bytes", limits.memory_bytes or -1)
 
 
-def _lower_quotas_below(folder: Path, quota: int) -> None:
-    """Lower the containers' quotas first: version 1 refuses a group less than one inside it has."""
-    for below in _deepest_first(folder)[:-1]:
+def _enable_controllers(directory: Path) -> None:
+    """Make the limits available in a group of version 2, where each parent decides which controllers it passes on."""
+    for parent in reversed([each for each in directory.parents if each.is_relative_to(ROOT)]):
+        _write(parent, {"cgroup.subtree_control": "+cpu +memory"})
+
+
+def _lower_quotas_below(directory: Path, quota: int) -> None:
+    """Lower the containers' quotas first: version 1 refuses a quota below that of a group inside."""
+    for below in _deepest_first(directory)[:-1]:
         with contextlib.suppress(OSError):  # its container has just ended
             if int((below / "cpu.cfs_quota_us").read_text()) > quota:
                 (below / "cpu.cfs_quota_us").write_text(str(quota))
 
 
-def _write(folder: Path, values: dict[str, int | str]) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
+def _write(directory: Path, values: dict[str, int | str]) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
     for name, value in values.items():
-        (folder / name).write_text(str(value))
+        (directory / name).write_text(str(value))
 
 
-def _remove(pod_uid: str) -> None:
-    paths = [_folder(pod_uid)]
-    if (settings := _SLICE_SETTINGS / f"{_slice(pod_uid)}.d").exists():
-        _systemctl("stop", _slice(pod_uid))
-        shutil.rmtree(settings)
-        paths.append(f"machine.slice/{_slice(pod_uid)}")  # in those hierarchies of version 1 that systemd leaves alone
-    hierarchies = [ROOT] if (ROOT / "cgroup.controllers").exists() else list(ROOT.iterdir())
-    for folder in (hierarchy / path for hierarchy in hierarchies for path in paths):
-        for each in _deepest_first(folder):
+def _write_if_supported(file: Path, value: int | str) -> None:
+    """Write a swap limit. The file is missing if the kernel does not account for swap."""
+    if file.exists():
+        file.write_text(str(value))
+
+
+def _remove(groups: list[_Group]) -> None:
+    hierarchies = [ROOT] if is_unified() else list(ROOT.iterdir())
+    for group in groups:
+        if group.is_slice:
+            if not (settings := _SLICE_SETTINGS / f"{group.name}.d").exists():
+                continue
+            with contextlib.suppress(OSError, subprocess.SubprocessError):  # an empty group does no harm
+                _systemctl("stop", group.name)
+                shutil.rmtree(settings)
+        # Also for a slice: systemd leaves some hierarchies of version 1 alone.
+        for directory in (each for hierarchy in hierarchies for each in _deepest_first(hierarchy / group.path)):
             with contextlib.suppress(OSError):
-                each.rmdir()
+                directory.rmdir()
 
 
-def _deepest_first(folder: Path) -> list[Path]:
-    """Return the groups in ``folder`` and then itself; nothing if it is missing."""
-    return [Path(path) for path, _, _ in os.walk(folder, topdown=False)]
+def _deepest_first(directory: Path) -> list[Path]:
+    """Return the groups inside ``directory`` and then the directory itself, or nothing if it is missing."""
+    return [Path(path) for path, _, _ in os.walk(directory, topdown=False)]
 
 
 def _systemctl(*arguments: str) -> None:

@@ -18,6 +18,7 @@ import trio
 
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime import translate
+from orchestr8.worker.runtime.apparmor import DefaultProfile
 from orchestr8.worker.runtime.base import (
     LABEL_POD_UID,
     Attachment,
@@ -70,6 +71,7 @@ async def open_podman(
     service = open_service(socket_path, foreign=foreign, patience_seconds=patience_seconds)
     async with service as answers, trio.open_nursery() as nursery:
         runtime = PodmanRuntime(socket_path, nursery)
+        nursery.start_soon(runtime.apparmor.ensure_loaded)
         if answers:
             with trio.move_on_after(patience_seconds):
                 await runtime.try_to_prepare()
@@ -101,6 +103,7 @@ class PodmanRuntime:
         self._limits = process_limits()
         self._log_folders = LogFolders()
         self._pod_groups = PodGroups(self._client)
+        self.apparmor = DefaultProfile()
         self._version = ""
         self._prepared = False
         self._preparing = trio.Lock()
@@ -225,9 +228,16 @@ class PodmanRuntime:
         log: Path | None = None
         with _without_collectors():
             log = await trio.to_thread.run_sync(self._log_folders.prepare, sandbox, spec)
+        if translate.lacks_writable_shm(spec):
+            infra = await self._containers.report(translate.infra_name(sandbox.pod_uid))
+            spec = msgspec.structs.replace(
+                spec, mounts=(*spec.mounts, translate.shm_mount(infra, host_ipc=spec.host_ipc))
+            )
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
-        if spec.in_pod_group:
-            body |= translate.in_group(await self._pod_groups.parent(sandbox.pod_uid))
+        parent = await self._pod_groups.parent(sandbox.pod_uid if spec.in_pod_group else None)
+        body |= translate.in_group(parent, of_one_pod=spec.in_pod_group)
+        if not (spec.security.apparmor or spec.security.privileged):
+            body["apparmor_profile"] = await self.apparmor.ensure_loaded()
         try:
             with self._repair.creating(sandbox.pod_uid):
                 made = await self._client.call("POST", "/containers/create", body=body)
@@ -257,10 +267,14 @@ class PodmanRuntime:
         used = await trio.to_thread.run_sync(memory_used, state.pid)
         if limits.memory_bytes and used > limits.memory_bytes:
             raise RuntimeFailed(f"the container uses {used} bytes of memory, more than the new limit")
-        await self._client.call("POST", f"/containers/{container_id}/update", body=translate.update_body(limits))
+        body = translate.update_body(limits, cgroup_v2=self._limits.cgroup_v2)
+        await self._client.call("POST", f"/containers/{container_id}/update", body=body)
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         await self._pod_groups.limit(pod_uid, limits)
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        await self._pod_groups.limit(None, limits)
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
         """Signal and wait here instead of in Podman's own stop, so that a long grace period occupies no thread."""

@@ -11,6 +11,7 @@ import datetime as dt
 import re
 import signal
 from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from orchestr8.worker.runtime.base import (
@@ -22,6 +23,7 @@ from orchestr8.worker.runtime.base import (
     LABEL_POD_UID,
     ContainerPhase,
     ContainerSpec,
+    Mount,
     RuntimeContainer,
     Sandbox,
     SandboxSpec,
@@ -31,6 +33,7 @@ from orchestr8.worker.runtime.isolation import ProcessLimits, ResourceLimits, oc
 _EXIT_CODE_SIGKILL = 137
 _USERS = 65_536
 _HOST = {"nsmode": "host"}
+_SHM = PurePosixPath("/dev/shm")
 _FRACTION = re.compile(r"\.(\d{1,6})\d*")
 
 
@@ -89,12 +92,16 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         LABEL_CONTAINER_NAME: spec.name,
         LABEL_CONTAINER_ATTEMPT: str(spec.attempt),
     }
-    together = {"unified": {"memory.oom.group": "1"}} if limits.oom_groups else {}
+    resources = oci_resources(spec.limits, cgroup_v2=limits.cgroup_v2)
+    if limits.cgroup_v2:
+        resources["unified"] = {**resources.get("unified", {}), "memory.oom.group": "1"}
     body: dict[str, Any] = {
         "name": f"o8-{sandbox.pod_uid}-{spec.name}-{spec.attempt}",
         "pod": sandbox.id,
         "image": spec.image,
         "env": dict(spec.env),
+        "unsetenv": _added_by_podman(spec),
+        "httpproxy": False,  # the proxy variables of Podman's own service, which may hold a password
         "labels": labels,
         "mounts": [
             {
@@ -106,11 +113,12 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
                     mount.propagation,
                     "ro" if mount.read_only else "rw",
                     *(["idmap"] if mount.idmapped else []),
+                    *(["z"] if mount.relabel else []),
                 ],
             }
             for mount in spec.mounts
         ],
-        "resource_limits": {"pids": {"limit": max(spec.pids_limit, 0)}, **oci_resources(spec.limits), **together},
+        "resource_limits": {"pids": {"limit": max(spec.pids_limit, 0)}, **resources},
         "r_limits": [{"type": name, "soft": value, "hard": value} for name, value in limits.rlimits.items()],
         "oom_score_adj": max(spec.oom_score_adj, limits.oom_score_min),
         "terminal": spec.tty,
@@ -132,20 +140,46 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
     return body | security_body(spec.security) | {key: value for key, value in optional.items() if value}
 
 
-def update_body(limits: ResourceLimits) -> dict[str, Any]:
+def _added_by_podman(spec: ContainerSpec) -> list[str]:
+    """Return the variables that Podman would set and Kubernetes does not, which sets TERM only for a terminal.
+
+    Podman unsets a variable of the image too, so those are left out. The container's own are added afterwards.
+    """
+    added = ("container",) if spec.tty else ("container", "TERM")
+    return [name for name in added if name not in spec.image_variables]
+
+
+def lacks_writable_shm(spec: ContainerSpec) -> bool:
+    """Return whether Podman 4.9 and later would make /dev/shm read-only together with the root file system.
+
+    Its option against that would also add writable file systems at /run, /tmp and /var/tmp.
+    """
+    return spec.security.read_only_root and not any(PurePosixPath(each.target) == _SHM for each in spec.mounts)
+
+
+def shm_mount(inspected_infra: Mapping[str, Any], *, host_ipc: bool) -> Mount:
+    """Return the mount of the pod's shared memory, which Podman keeps beside the first process's OCI configuration."""
+    source = _SHM if host_ipc else PurePosixPath(inspected_infra["OCIConfigPath"]).with_name("shm")
+    return Mount(source=str(source), target=str(_SHM))
+
+
+def update_body(limits: ResourceLimits, *, cgroup_v2: bool) -> dict[str, Any]:
     """Return the body that changes a container's limits.
 
     Podman 5.4 builds the health check anew in each update, and refuses the one that is turned off unless told so again.
     """
-    return {**oci_resources(limits), "no_healthcheck": True}
+    return {**oci_resources(limits, cgroup_v2=cgroup_v2), "no_healthcheck": True}
 
 
-def in_group(parent: str) -> dict[str, Any]:
-    """Return the part of a container's body that puts it in a pod's control group.
+def in_group(parent: str, *, of_one_pod: bool) -> dict[str, Any]:
+    """Return the part of a container's body that puts it in the control group of its pod or of all pods.
 
-    Its monitor stays outside, so that what Podman runs after each exit and each exec does not count against the pod.
+    Its monitor stays outside, so that it does not compete with containers, and so that the commands that Podman runs
+    after each exit do not count against a pod. Under systemd our drop-in for the monitors' scopes moves them out, which
+    keeps them independent of Podman's service. Without systemd they stay in the group of that service.
     """
-    return {"cgroup_parent": parent, "cgroups_mode": "no-conmon"}
+    has_drop_in = parent.endswith(".slice") and not of_one_pod
+    return {"cgroup_parent": parent} | ({} if has_drop_in else {"cgroups_mode": "no-conmon"})
 
 
 def image_volume_name(pod_uid: str, volume: str) -> str:

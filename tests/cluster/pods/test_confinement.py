@@ -62,6 +62,13 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     ),
     "privileged": (f"{STATUS}; ls /dev", {"securityContext": {"privileged": True}}, {}),
     "read-only": ("touch /x 2>/dev/null || echo refused", {"securityContext": {"readOnlyRootFilesystem": True}}, {}),
+    "read-only-shm": (
+        "cat /dev/shm/note; touch /dev/shm/x && echo written; touch /tmp/x 2>/dev/null || echo refused",
+        {"securityContext": {"readOnlyRootFilesystem": True}},
+        {"initContainers": [container("echo shared >/dev/shm/note", name="first")]},
+    ),
+    "variables": ("echo ${container-unset} ${TERM-unset}", {}, {}),
+    "own-variables": ("echo $container $TERM", {"env": [{"name": "container", "value": "mine"}], "tty": True}, {}),
     "unmasked": ("mount | grep ' /proc'", {"securityContext": {"procMount": "Unmasked"}}, {}),
     "unconfined": (STATUS, {"securityContext": {"seccompProfile": {"type": "Unconfined"}}}, {}),
     "filtered": (STATUS, {"securityContext": {"seccompProfile": {"type": "RuntimeDefault"}}}, {}),
@@ -246,6 +253,12 @@ def test_a_privileged_container_has_all_rights_and_devices(said: dict[str, str])
 @pytest.mark.conformance("Kubelet, pod with read only root file system")
 def test_a_read_only_root_file_system_cannot_be_written_to(said: dict[str, str]) -> None:
     assert said["read-only"].endswith("refused\n")
+    assert said["read-only-shm"].split() == ["shared", "written", "refused"]
+
+
+def test_a_container_gets_no_variables_from_podman(said: dict[str, str]) -> None:
+    assert said["variables"].split() == ["unset", "unset"]
+    assert said["own-variables"].split() == ["mine", "xterm"]
 
 
 def test_proc_is_shown_whole_when_asked(said: dict[str, str]) -> None:

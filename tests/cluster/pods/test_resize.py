@@ -87,7 +87,7 @@ def test_a_resource_may_need_a_restart_and_a_wish_too_large_is_told(cluster: Clu
 
 def own_group(cluster: Cluster, pod: Object) -> tuple[Host, str]:
     host = next(each for each in cluster.workers if each.name == pod["spec"]["nodeName"])
-    return host, "libpod_parent/pod" + pod["metadata"]["uid"].replace("-", "_")
+    return host, "o8pods/pod" + pod["metadata"]["uid"].replace("-", "_")
 
 
 def pod_group(cluster: Cluster, pod: Object) -> list[int]:

@@ -10,6 +10,7 @@ import pytest
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host
+from tests.cluster.lab.cgroups import is_unified
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure import groups
 from tests.cluster.pressure.conftest import SetNodes
@@ -71,6 +72,25 @@ def test_memory_pressure_ends_the_pod_beyond_its_request_and_keeps_new_ones_off(
         assert is_live(survivor) and survivor["status"]["containerStatuses"][0]["restartCount"] == 0
     for name in ("modest", "critical", "greedy", "effortless"):
         here.delete("Pod", name)
+
+
+def test_the_kernel_limits_all_pods_together_and_follows_the_reserve(
+    cluster: Cluster, here: Space, set_nodes: SetNodes
+) -> None:
+    here.create(pod("inside", nodeName="w1"))
+    container_id = here.pod_when("inside", "runs", is_live)["status"]["containerStatuses"][0]["containerID"]
+    w1 = cluster.lab["w1"]
+    group, file = ("o8pods", "memory.max") if is_unified() else ("memory/o8pods", "memory.limit_in_bytes")
+    assert f"libpod-{container_id.removeprefix('podman://')}" in w1.run(["ls", f"/sys/fs/cgroup/{group}"]).stdout
+
+    def limit() -> int:
+        return int(w1.run(["cat", f"/sys/fs/cgroup/{group}/{file}"]).stdout)
+
+    capacity = int(w1.run(["grep", "MemTotal", "/proc/meminfo"]).stdout.split()[1]) * 1024
+    for reserved in (300 * MIB, 200 * MIB):
+        set_nodes(systemReserved={"memory": str(reserved)})
+        until("the limit follows", limit, holds=(capacity - reserved).__eq__)
+    here.delete("Pod", "inside")
 
 
 def test_a_soft_threshold_of_processes_taints_and_ends_nobody_before_its_time(

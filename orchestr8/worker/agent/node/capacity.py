@@ -14,6 +14,7 @@ from orchestr8.limits import MIB
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.eviction.thresholds import hard_amount
 from orchestr8.worker.agent.host.base import HostFacts
+from orchestr8.worker.runtime.isolation import ResourceLimits, cpu_shares
 
 _MEMORY_BYTES_MIN, _MEMORY_BYTES_MAX = 128 * MIB, 2048 * MIB
 _STORAGE_BYTES_MAX = 10 * 1024 * MIB
@@ -78,6 +79,19 @@ def allocatable(facts: HostFacts, settings: AgentSettings, nodes: NodeSettings) 
         "memory": _bytes(max(facts.memory_bytes - reserved.memory_bytes - memory_hard - huge, 0)),
         "ephemeral-storage": _bytes(max(facts.storage_bytes - reserved.storage_bytes - storage_hard, 0)),
     }
+
+
+def all_pods_limits(facts: HostFacts, settings: AgentSettings, nodes: NodeSettings) -> ResourceLimits:
+    """Return the kernel's limits for all pods together.
+
+    The memory limit includes the eviction threshold, so that pods are normally evicted before the kernel kills one. A
+    reserve that leaves pods no memory sets no limit: the node admits no pod with a request, and evicts the others.
+    """
+    reserved = reserve(facts, settings, nodes)
+    return ResourceLimits(
+        memory_bytes=max(facts.memory_bytes - reserved.memory_bytes - sum(facts.huge_pages.values()), 0),
+        cpu_shares=cpu_shares(1000 * facts.cpu_count - reserved.cpu_millis),
+    )
 
 
 def _bytes(count: int) -> str:

@@ -23,11 +23,9 @@ from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.worker.agent.environment import ConfigMissing, expand_all
 from orchestr8.worker.agent.pods.security_context import NodeSecurity, rights
 from orchestr8.worker.runtime.base import ContainerSpec, Mount
-from orchestr8.worker.runtime.isolation import ResourceLimits
+from orchestr8.worker.runtime.isolation import ResourceLimits, cpu_shares
 
 _LOG_FILE = "10Mi"
-_SHARES_PER_CORE = 1024
-_SHARES_MIN = 2
 _NANOS_PER_MILLI = 1_000_000
 _CPU_MILLIS_MIN = 10  # the kernel's shortest quota is 1 ms of each 100
 _OOM_SCORE_GUARANTEED = -997
@@ -132,7 +130,7 @@ def _kernel_limits(limits: Mapping[str, str], requested_millis: int) -> Resource
     return ResourceLimits(
         memory_bytes=quantity.memory_bytes(limits.get("memory", "0")),
         cpu_millis=max(ceiling, _CPU_MILLIS_MIN) if ceiling else 0,
-        cpu_shares=max(_SHARES_MIN, requested_millis * _SHARES_PER_CORE // 1000),
+        cpu_shares=cpu_shares(requested_millis),
     )
 
 

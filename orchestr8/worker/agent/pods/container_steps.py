@@ -180,7 +180,7 @@ async def message_mount(host: Host, pod: Pod, container: Container, attempt: int
     if target in {each.mount_path for each in container.volume_mounts}:
         return []
     source = await host.scratch_file(pod.metadata.uid, _message_file(container.name, attempt))
-    return [Mount(source=source, target=target)]
+    return [Mount(source=source, target=target, relabel=True)]
 
 
 async def read_message_of(host: Host, runtime: Runtime, pod: Pod, state: RuntimeContainer) -> str:

@@ -102,7 +102,7 @@ class CreateStep:
             )
         except (ConfigMissing, VolumeFailed) as error:
             return self._problem(pod, container.name, "CreateContainerConfigError", error.message)
-        spec = _with_image_id(spec, container, image)
+        spec = _with_image_details(spec, container, image)
         try:
             container_id = await self._context.runtime.create_container(sandbox, spec)
         except RuntimeFailed as error:
@@ -178,19 +178,19 @@ def _target_container_id(container: Container, observed: ObservedPod) -> str:
     return state.id
 
 
-def _with_image_id(spec: ContainerSpec, container: Container, image: Image | None) -> ContainerSpec:
-    """Label the container with the name and digest by which its image can be had again anywhere."""
-    if image is None or not image.digest:
+def _with_image_details(spec: ContainerSpec, container: Container, image: Image | None) -> ContainerSpec:
+    """Add the names of the image's variables, and a label with the name and digest that identify the image."""
+    if image is None:
         return spec
-    identity = f"{parse(container.image or '').name}@{image.digest}"
-    return msgspec.structs.replace(spec, labels={**spec.labels, LABEL_IMAGE_ID: identity})
+    identity = {LABEL_IMAGE_ID: f"{parse(container.image or '').name}@{image.digest}"} if image.digest else {}
+    return msgspec.structs.replace(spec, image_variables=image.variables, labels={**spec.labels, **identity})
 
 
 def _pod_files(container: Container, observed: ObservedPod) -> list[Mount]:
     """Return the mounts of /etc/hosts and /etc/resolv.conf, unless the container mounts something there itself."""
     taken = {mount.mount_path for mount in container.volume_mounts}
     return [
-        Mount(source=observed.paths[target], target=target)
+        Mount(source=observed.paths[target], target=target, relabel=True)
         for target in (HOSTS, RESOLV_CONF)
         if target in observed.paths and target not in taken
     ]

@@ -132,6 +132,23 @@ def plan(
     ]
 
 
+def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
+    """Return the names of the pod's volumes whose directories this node creates.
+
+    Only these may be relabelled for SELinux: the host's own programs could no longer use a relabelled hostPath.
+    """
+    claimed = {use.volume: assignments.claim(pod.metadata.namespace, use.claim) for use in claims_of(pod)}
+
+    def is_created(volume: Volume) -> bool:
+        if volume.name not in claimed:
+            return volume.host_path is None and volume.nfs is None and volume.image is None
+        claim = claimed[volume.name]
+        bound = assignments.volume(claim.spec.volume_name or "") if claim is not None else None
+        return bound is not None and bound.spec.local is not None and storage.is_ours(bound)
+
+    return {volume.name for volume in pod.spec.volumes if is_created(volume)}
+
+
 def follows_configuration(pod: Pod) -> bool:
     """Return whether any volume follows objects that may change while the pod runs."""
     return any(map(is_generated, pod.spec.volumes))

@@ -181,6 +181,7 @@ class PodVolumes:
     ) -> list[Mount]:
         """Return where each mount of a container comes from. Raises VolumeFailed."""
         result, volumes, uid = [], self._host.volumes, pod.metadata.uid
+        created_here = plan.created_volumes(pod, self._assignments())
         for index, resolved in enumerate(resolve_mounts(pod, container, paths, environment)):
             source = resolved.folder
             if resolved.sub_path:
@@ -197,6 +198,7 @@ class PodVolumes:
                     read_only=resolved.read_only,
                     propagation=resolved.propagation,
                     idmapped=pod.spec.host_users is False and not resolved.of_image,
+                    relabel=container.volume_mounts[index].name in created_here,
                 )
             )
         return result

@@ -9,7 +9,8 @@ from orchestr8.api import quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import HostFacts
-from orchestr8.worker.agent.node.capacity import allocatable, capacity, default_reserve
+from orchestr8.worker.agent.node.capacity import all_pods_limits, allocatable, capacity, default_reserve
+from orchestr8.worker.runtime.isolation import ResourceLimits
 from tests.fakes.host import FakeHost
 
 MIB, GIB = 1024**2, 1024**3
@@ -69,3 +70,9 @@ async def test_the_hosts_own_configuration_wins_over_the_clusters_settings() -> 
 async def test_a_reserve_beyond_the_host_leaves_nothing() -> None:
     resources = allocatable(await facts(), SETTINGS, NodeSettings(system_reserved={"cpu": "99", "memory": "99Gi"}))
     assert (resources["cpu"], resources["memory"]) == ("0", "0")
+
+
+async def test_the_kernel_limits_all_pods_to_the_capacity_without_reserve_and_huge_pages() -> None:
+    settings = NodeSettings(system_reserved={"cpu": "500m", "memory": "1Gi"}, eviction_hard={"memory.available": "1Gi"})
+    limits = all_pods_limits(await facts(huge_pages={"2Mi": 512 * MIB}), SETTINGS, settings)
+    assert limits == ResourceLimits(memory_bytes=6 * GIB + 512 * MIB, cpu_shares=3584)

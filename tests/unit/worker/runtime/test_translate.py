@@ -140,8 +140,23 @@ def test_a_container_is_asked_for_with_its_limits() -> None:
     assert body["oom_score_adj"] == 0, "a confined root may not lower it"
     assert body["mounts"][0]["options"] == ["rbind", "rprivate", "ro"] and body["restart_policy"] == "no"
     assert "entrypoint" not in body and "command" not in body, "the image's own would be lost"
-    body = translate.container_body(sandbox, spec, ProcessLimits(rlimits={}, oom_score_min=0, oom_groups=True))
-    assert body["resource_limits"]["unified"] == {"memory.oom.group": "1"}
+    body = translate.container_body(sandbox, spec, ProcessLimits(rlimits={}, oom_score_min=0, cgroup_v2=True))
+    assert body["resource_limits"]["unified"] == {"cpu.weight": "4", "memory.oom.group": "1"}
+    assert body["resource_limits"]["cpu"] == {"quota": 25_000, "period": 100_000}, "no shares for crun to convert"
+
+
+@pytest.mark.parametrize(
+    ("fields", "unset"),
+    [
+        ({}, ["container", "TERM"]),
+        ({"tty": True}, ["container"]),
+        ({"image_variables": frozenset({"container", "PATH"})}, ["TERM"]),
+    ],
+)
+def test_variables_of_podman_are_unset_but_not_those_of_the_image(fields, unset) -> None:
+    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    spec = ContainerSpec(name="main", attempt=0, image="i", **fields)
+    assert translate.container_body(sandbox, spec, FREE)["unsetenv"] == unset
 
 
 @pytest.mark.parametrize(

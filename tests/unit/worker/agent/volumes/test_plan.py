@@ -237,6 +237,18 @@ def mine(volume: PersistentVolume, *marks: str) -> PersistentVolume:
 )
 def test_a_claim_leads_to_what_its_volume_is(volume: PersistentVolume, need: plan.VolumeNeed) -> None:
     assert plan.plan(pod(volumes=(USE,)), knowing(CLAIM, volume), {}) == [need]
+    relabelled = plan.created_volumes(pod(volumes=(USE,)), knowing(CLAIM, volume))
+    assert relabelled == ({"v"} if isinstance(need, plan.ProvisionedFolder) else set())
+
+
+def test_only_volumes_that_the_node_creates_are_relabelled_for_selinux() -> None:
+    volumes = (
+        Volume(name="scratch"),
+        Volume(name="settings", config_map=ConfigMapVolumeSource(name="settings")),
+        Volume(name="host", host_path=HostPathVolumeSource(path="/etc")),
+        Volume(name="share", nfs=NFSVolumeSource(server="files", path="/srv")),
+    )
+    assert plan.created_volumes(pod(volumes=volumes), knowing()) == {"scratch", "settings"}
 
 
 LOCAL = of(local=LocalVolumeSource(path="/disk"))
