@@ -120,11 +120,17 @@ def test_a_worker_without_processor_time_keeps_its_pods(cluster: Cluster, here: 
     assert {each for each in running if each.pod_uid in pods} <= containers.running(starved)
 
 
-def test_a_hung_podman_makes_the_node_unfit_and_leaves_its_pods_and_heartbeats_alone(
-    cluster: Cluster, here: Space
-) -> None:
+def taints(thing: dict[str, Any]) -> list[str]:
+    return [each["effect"] for each in thing.get("spec", {}).get("taints", ())]
+
+
+def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(cluster: Cluster, here: Space) -> None:
     hung, other = cluster.workers
-    here.create(deployment("web", replicas=2), service("web"), pod("stays", nodeName=hung.name))
+    impatient = [{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "tolerationSeconds": 0}]
+    stays = pod("stays", nodeName=hung.name, tolerations=[{**each, "effect": "NoExecute"} for each in impatient])
+    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
+    stays["spec"]["containers"][0]["livenessProbe"] = probe
+    here.create(deployment("web", replicas=2), service("web"), stays)
     pods = here.live_pods("web", 2)
     here.pod_when("stays", "runs", is_live)
     running = containers.running(hung)
@@ -132,22 +138,23 @@ def test_a_hung_podman_makes_the_node_unfit_and_leaves_its_pods_and_heartbeats_a
     os.kill(service_pid, signal.SIGSTOP)
     try:
         with traffic(other, here.address("web")) as requests:
-            unfit = until("it is not ready", lambda: node(cluster, hung.name), holds=lambda n: not is_ready(n))
-            # It still answers: no lease ran out, it is its own word.
-            assert condition(unfit, "RuntimeReady")["status"] == "False"
-            assert condition(unfit, "Ready")["status"] == "False"
+            slow = until("it is tainted", lambda: node(cluster, hung.name), holds=taints, seconds=60)
+            assert taints(slow) == ["NoSchedule"] and is_ready(slow)
+            assert condition(slow, "RuntimeReady")["reason"] == "PodmanSlow"
+            assert "keeps its pods but gets no new ones" in cluster.cli("status", check=False).stdout
             here.create(pod("new"))
             placed = here.pod_when("new", "runs", is_live)
             assert placed["spec"]["nodeName"] == other.name
+            assert all(is_live(each) for each in here.objects("Pod"))
     finally:
         os.kill(service_pid, signal.SIGCONT)
     assert requests.sent
     assert {each["metadata"]["uid"] for each in here.pods("web")} == {each["metadata"]["uid"] for each in pods}
-    until("it is ready again", lambda: node(cluster, hung.name), holds=is_ready)
-    assert running <= containers.running(hung)
-    assert restarts(here.get("Pod", "stays")) == 0
+    until("it takes pods again", lambda: node(cluster, hung.name), holds=lambda n: not taints(n))
     here.create(pod("last", nodeName=hung.name))
     here.pod_when("last", "runs", is_live)
+    assert running <= containers.running(hung)
+    assert restarts(here.get("Pod", "stays")) == 0
 
 
 def test_a_podman_that_cannot_start_again_is_told_and_started_as_soon_as_it_can(cluster: Cluster, here: Space) -> None:
@@ -155,12 +162,18 @@ def test_a_podman_that_cannot_start_again_is_told_and_started_as_soon_as_it_can(
     here.create(pod("stays", nodeName="w1"))
     here.pod_when("stays", "runs", is_live)
     running = containers.running(w1)
-    service_pid = containers.podman_service_pid(w1)
-    with broken_podman(w1):
-        os.kill(service_pid, signal.SIGKILL)
+    service_pids = [containers.podman_service_pid(host) for host in cluster.workers]
+    with broken_podman(w1), broken_podman(cluster.lab["w2"]):
+        for pid in service_pids:
+            os.kill(pid, signal.SIGKILL)
         unfit = until("it is not ready", lambda: node(cluster, "w1"), holds=lambda n: not is_ready(n), seconds=60)
         assert condition(unfit, "RuntimeReady")["reason"] == "PodmanSilent"
-    until("it is ready again", lambda: node(cluster, "w1"), holds=is_ready, seconds=60)
+        until(
+            "both nodes are down, so neither has a taint that evicts",
+            lambda: [node(cluster, host.name) for host in cluster.workers],
+            holds=lambda nodes: all(not is_ready(each) and taints(each) == ["NoSchedule"] for each in nodes),
+        )
+    cluster.wait_nodes()
     assert containers.running(w1) == running
     assert restarts(here.get("Pod", "stays")) == 0
 

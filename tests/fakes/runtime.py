@@ -35,6 +35,7 @@ from orchestr8.worker.runtime.base import (
     RuntimeContainer,
     RuntimeEvent,
     RuntimeFailed,
+    RuntimeTooSlow,
     RuntimeUnavailable,
     Sandbox,
     SandboxSpec,
@@ -75,6 +76,7 @@ class FakeRuntime:
     """Run fake containers (``Runtime``).
 
     If ``available`` is False, every call is refused. If ``hangs`` is set, every call runs into its deadline.
+    ``delay_seconds(verb)`` makes calls slower.
     ``images.here`` holds the images on the host, and ``images.registry`` those that can be pulled; None means that
     everything can.
     """
@@ -82,6 +84,7 @@ class FakeRuntime:
     def __init__(self, nursery: trio.Nursery, clock: Clock, random: Random) -> None:
         self.available = True
         self.hangs = False
+        self.delay_seconds: Callable[[str], float] = lambda verb: 0.0
         self.fail: Fail = lambda verb: None
         self._nursery = nursery
         self._clock = clock
@@ -300,10 +303,10 @@ class FakeRuntime:
 
     async def _verb(self, verb: str) -> None:
         seconds = VERB_SECONDS.get(verb, 0.002) * self._random.uniform(0.7, 1.5)
-        await trio.sleep(seconds)
+        await trio.sleep(seconds + self.delay_seconds(verb))
         if self.hangs:
             await trio.sleep(limits.PODMAN_CALL_SECONDS)
-            raise RuntimeUnavailable(f"no answer in {limits.PODMAN_CALL_SECONDS} s")
+            raise RuntimeTooSlow(f"no answer in {limits.PODMAN_CALL_SECONDS} s")
         if not self.available:
             raise RuntimeUnavailable("the fake runtime is switched off")
         error = self.fail(verb)

@@ -67,6 +67,7 @@ class FakeExec(_Screen):
         self._process = Process(spec.command, container.env, self._write)
         self._code = trio.Event()
         self._exit_code = 0
+        self._started_at = trio.current_time()
 
     async def live(self) -> None:
         async with self._sender:
@@ -88,6 +89,10 @@ class FakeExec(_Screen):
     async def exit_code(self) -> int:
         await self._code.wait()
         return self._exit_code
+
+    async def running_seconds(self) -> float:
+        await trio.lowlevel.checkpoint()
+        return 0.0 if self._code.is_set() else trio.current_time() - self._started_at
 
     def _write(self, channel: str, data: bytes) -> None:
         self._sender.send_nowait((channel, data))

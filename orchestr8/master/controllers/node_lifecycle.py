@@ -4,13 +4,13 @@ A node that is silent for limits.NODE_LEASE_SECONDS: its Ready becomes Unknown a
 them. A node that is silent or tainted NoExecute for longer than a pod tolerates: the pod is deleted, at once and
 without the node if the node is silent, so that its owner replaces it. How long a pod waits whose author said nothing
 follows from what is known of the host: failure_detector.py. A node that answers and reports not ready (its Podman
-hangs) goes on running its pods: they get far more time.
+is down) keeps running its pods: they get far more time. A node whose Podman is only slow just gets no new pods.
 
 A pod of a StatefulSet is only asked to end: its name may run again when its node has confirmed that it is gone, or an
 operator has, by the taint out-of-service (``orchestr8 node fence``) or by deleting the node.
 
-When more than half of the nodes fell silent together the fault is more likely ours or the network's: nothing is
-evicted. "Together" is within one lease; nodes that were silent before count neither as fallen nor as alive.
+When all or most nodes are unhealthy, the fault is more likely ours or the network's, and their pods have nowhere to go.
+The two taints that stand for a node's health then evict nothing (``is_mass_failure``). An operator's taints still do.
 
 Source: Kubernetes, "Nodes" (also "Non-graceful node shutdown") and "Taints and Tolerations" (taint-based eviction).
 """
@@ -54,7 +54,10 @@ _KEEP_OFF = {
     "DiskPressure": DISK_PRESSURE_TAINT,
     "PIDPressure": PID_PRESSURE_TAINT,
 }
-_OURS = frozenset({UNREACHABLE_TAINT, NOT_READY_TAINT, *_KEEP_OFF.values()})
+_HEALTH_TAINTS = frozenset({UNREACHABLE_TAINT, NOT_READY_TAINT})
+_OURS = _HEALTH_TAINTS | frozenset(_KEEP_OFF.values())
+# Kubernetes' partial disruption: at least this many unhealthy nodes, which are at least this share of all nodes.
+_DISRUPTION_NODES, _DISRUPTION_PERCENT = 3, 55
 
 
 def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan:
@@ -64,10 +67,10 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
         return _gone(view, key.name, now, detector)
     silent = detector.is_silent(key.name, now)
     silence = _silence_message(key.name, now, detector) if silent else None
-    updated = _updated_node(node, silence, detector.has_heartbeat(key.name), now.wall)
+    is_mass = (silent or not node.is_ready) and is_mass_failure(view, key.name, now, detector)
+    updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
     writes: list[Write] = [Update(updated)] if updated != node else []
     pods = [pod for pod in view.pods_on(key.name) if not pod.has_finished]
-    is_mass = silent and is_mass_failure(view, key.name, now, detector)
     evicted, due_at = _evictions(updated, pods, silent, is_mass, now, detector)
     notes = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted
@@ -107,6 +110,16 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def is_mass_failure(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
+    """Return whether so many nodes are silent or not ready that the pods of the unhealthy node ``name`` must stay."""
+    nodes = view.list(Node)
+    unhealthy = sum(not node.is_ready or detector.is_silent(node.metadata.name, now) for node in nodes)
+    if not detector.is_silent(name, now):
+        return 2 * unhealthy > len(nodes)  # its pods are known to run, so waiting costs less than for a silent node
+    is_disruption = unhealthy >= _DISRUPTION_NODES and 100 * unhealthy >= _DISRUPTION_PERCENT * len(nodes)
+    return unhealthy == len(nodes) or is_disruption or _fell_silent_together(view, name, now, detector)
+
+
+def _fell_silent_together(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
     """Return whether more than half of the nodes that were alive fell silent within one lease of ``name``."""
     silences = {node.metadata.name: _silence(node, now, detector) for node in view.list(Node)}
     mine = silences[name]
@@ -136,7 +149,7 @@ def _silence_message(name: str, now: Moment, detector: FailureDetector) -> str:
     return f"{message}, but its host answers: it is busy, or its worker does not run" if answers else message
 
 
-def _updated_node(node: Node, silence: str | None, has_heartbeat: bool, now: datetime) -> Node:
+def _updated_node(node: Node, silence: str | None, has_heartbeat: bool, held: bool, now: datetime) -> Node:
     """Return the node with the Ready condition and the taints that fit what is known.
 
     ``silence``: the message of a silent node, None while heartbeats come.
@@ -149,7 +162,7 @@ def _updated_node(node: Node, silence: str | None, has_heartbeat: bool, now: dat
         # Heartbeats are back; the node's own next report may say otherwise.
         status = _with_ready(status, "True", "HeartbeatResumed", "heartbeats have resumed", now)
     updated = msgspec.structs.replace(node, status=status)
-    taints = wanted_taints(updated, now)
+    taints = wanted_taints(updated, now, held=held)
     if taints != node.spec.taints:
         updated = msgspec.structs.replace(updated, spec=msgspec.structs.replace(node.spec, taints=taints))
     return updated
@@ -199,8 +212,8 @@ def _evictions(
     for pod in pods:
         if pod.metadata.deletion_timestamp is not None and not _ends_unheard(node, pod, silent):
             continue  # the node's agent is ending it, or will when it is back
-        left = _seconds_left(node, pod, silent, now, detector)
-        if left is None or (held and left <= 0):
+        left = _seconds_left(node, pod, held, now, detector)
+        if left is None:
             continue
         if left <= 0:
             evicted.append(pod)
@@ -218,7 +231,7 @@ def _ends_unheard(node: Node, pod: Pod, silent: bool) -> bool:
     return silent and any(taint.key == OUT_OF_SERVICE_TAINT for taint in node.spec.taints)
 
 
-def _seconds_left(node: Node, pod: Pod, silent: bool, now: Moment, detector: FailureDetector) -> float | None:
+def _seconds_left(node: Node, pod: Pod, held: bool, now: Moment, detector: FailureDetector) -> float | None:
     """Return the time until the first NoExecute taint evicts the pod, or None when it tolerates all of them for
     ever."""
     left: list[float] = []
@@ -228,7 +241,7 @@ def _seconds_left(node: Node, pod: Pod, silent: bool, now: Moment, detector: Fai
     }
     for taint in _evicting_taints(node):
         tolerated = _tolerated_seconds(pod, taint, patience)
-        if tolerated is None:
+        if tolerated is None or (held and taint.key in _HEALTH_TAINTS):
             continue
         if taint.key == UNREACHABLE_TAINT:
             if waits_by_default(pod.spec, detector.eviction_seconds):  # its seconds are those for a dead host
@@ -288,12 +301,16 @@ def _wake_at(
     return now.wall + timedelta(seconds=max(0.05, seconds))
 
 
-def wanted_taints(node: Node, now: datetime) -> tuple[Taint, ...]:
-    """Return the user's taints, dated where that matters, and those that the node's conditions stand for."""
-    by_conditions = list(_by_conditions(node))
+def wanted_taints(node: Node, now: datetime, *, held: bool = False) -> tuple[Taint, ...]:
+    """Return the user's taints, dated where that matters, and those that the node's conditions stand for.
+
+    While evictions are ``held``, not-ready does not evict. Its time starts again afterwards, so that the last node to
+    recover from a mass failure does not lose its pods the moment the others are back.
+    """
+    by_conditions = [each for each in _by_conditions(node) if not (held and each == (NOT_READY_TAINT, "NoExecute"))]
     kept: list[Taint] = []
     for taint in node.spec.taints:
-        if taint.key in _OURS and all(taint.key != key for key, _ in by_conditions):
+        if taint.key in _OURS and (taint.key, taint.effect) not in by_conditions:
             continue
         if taint.effect == "NoExecute" and taint.time_added is None:
             taint = msgspec.structs.replace(taint, time_added=to_seconds(now))
@@ -310,6 +327,8 @@ def _by_conditions(node: Node) -> Iterator[tuple[str, str]]:
     if status != "True":
         key = UNREACHABLE_TAINT if status == "Unknown" else NOT_READY_TAINT
         yield from ((key, effect) for effect in ("NoSchedule", "NoExecute"))
+    elif (runtime := find_condition(node, "RuntimeReady")) is not None and runtime.status == "False":
+        yield (NOT_READY_TAINT, "NoSchedule")
     for name, key in _KEEP_OFF.items():
         if has_condition(node, name):
             yield (key, "NoSchedule")

@@ -27,6 +27,7 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         pods = Counter(pod.spec.node_name for pod in view.list(Pod) if not pod.has_finished)
         yield from (msgspec.structs.replace(_not_ready(node), pods=pods[node.metadata.name]) for node in unready)
     for node in nodes:
+        yield from _slow_runtime(node)
         yield from _under_pressure(node)
         yield from _of_network(node, encrypted)
 
@@ -48,6 +49,19 @@ def _not_ready(node: Node) -> Problem:
         hosts=(name,),
         since=since,
     )
+
+
+def _slow_runtime(node: Node) -> Iterator[Problem]:
+    name, runtime = node.metadata.name, find_condition(node, "RuntimeReady")
+    if node.is_ready and runtime is not None and runtime.reason == "PodmanSlow":
+        yield Problem(
+            reason="RuntimeSlow",
+            cause=f"node {name} keeps its pods but gets no new ones: {runtime.message}",
+            hurts=f"node {name}",
+            remedy="top  # shows whether the host is overloaded",
+            hosts=(name,),
+            since=runtime.last_transition_time,
+        )
 
 
 def _under_pressure(node: Node) -> Iterator[Problem]:

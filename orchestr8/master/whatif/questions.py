@@ -150,9 +150,9 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
         findings.notes.append(f"{left} of {len(voters)} masters would be left, which is a quorum")
     await trial.settle()
     if any(is_mass_failure(trial.view(), name, trial.now, trial.detector) for name in names):
-        findings.paralysis = "more than half of the nodes fell silent together"
+        findings.paralysis = "more than half of the nodes would be unhealthy"
         findings.notes.append(
-            "More than half of the nodes would fall silent together, which is taken for a fault of the network: their"
+            "More than half of the nodes would be unhealthy, which is taken for a fault of the network: their"
             " pods are replaced only once the nodes are removed (orchestr8 node remove NODE --force)"
         )
 

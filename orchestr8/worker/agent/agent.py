@@ -58,6 +58,7 @@ from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
 from orchestr8.worker.agent.node.network import NodeNetwork
 from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
+from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
 from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.shutdown import Shutdown
 from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
@@ -170,9 +171,11 @@ async def run_on(
 
     pressure: EvictionManager = EvictionManager(context, offered, collect=free_disk, on_change=status_due.set)
     newest = NewestImages(runtime.images, assignments, on_change=status_due.set)
+    runtime_health = RuntimeHealth(runtime, clock, on_change=status_due.set)
     status = NodeStatusManager(
         context,
         devices,
+        runtime_health,
         node_ips=network.node_ips,
         pressures=lambda: pressure.conditions,
         network=lambda: fitness.with_findings(network.report()),
@@ -198,7 +201,9 @@ async def run_on(
     await image_keeper.load_records()
     await history.load()
     await pressure.look()  # before the first pod is admitted
-    await status.refresh(_PATIENCE_SECONDS)
+    with trio.move_on_after(_PATIENCE_SECONDS):
+        await status.list_images()
+    await status.refresh()
     async with trio.open_nursery() as nursery:
         await nursery.start(image_keeper.run)
         pods = PodManager(
@@ -275,7 +280,9 @@ async def run_on(
         nursery.start_soon(services.run)
         nursery.start_soon(policies.run)
         nursery.start_soon(names.run, host.resolv_conf)
+        nursery.start_soon(runtime_health.run)
         nursery.start_soon(status.run)
+        nursery.start_soon(status.list_images_periodically)
         nursery.start_soon(pressure.run, tasks)
         nursery.start_soon(pods.admit_periodically)
         nursery.start_soon(LocalStorageEviction(host, runtime).run, tasks)
@@ -295,7 +302,7 @@ async def run_on(
         nursery.start_soon(loader.run)
         nursery.start_soon(newest.run)
         nursery.start_soon(session.run)
-        nursery.start_soon(pods.adopt_running_pods, status.listed)
+        nursery.start_soon(pods.adopt_running_pods, runtime_health.record_listing)
         with trio.move_on_after(_PATIENCE_SECONDS):
             await pods.adopted.wait()
         task_status.started(

@@ -70,6 +70,10 @@ class RuntimeUnavailable(Orchestr8Error):
     code = "RuntimeUnavailable"
 
 
+class RuntimeTooSlow(RuntimeUnavailable):
+    """A call ran into its deadline. The runtime may only be busy, and may still complete the call."""
+
+
 class RuntimeFailed(Orchestr8Error):
     """The runtime refused or failed the call. ``message`` is fit for a pod's status."""
 
@@ -246,6 +250,10 @@ class ExecSession(Attachment, Protocol):
 
     async def exit_code(self) -> int: ...
 
+    async def running_seconds(self) -> float:
+        """Return the age of the command's process, or 0 if it has not started yet or has ended."""
+        ...
+
 
 class Runtime(Protocol):
     @property
@@ -255,7 +263,7 @@ class Runtime(Protocol):
     def stats(self) -> StatsReader: ...
 
     async def ping(self) -> None:
-        """Raise RuntimeUnavailable unless the runtime answers."""
+        """Raise RuntimeUnavailable unless the runtime answers. This call is cheap and never waits for other calls."""
         ...
 
     async def version(self) -> str: ...

@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-from collections.abc import AsyncIterable, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
 
@@ -25,12 +25,14 @@ from podman.api.client import APIClient
 from podman.errors import APIError
 
 from orchestr8 import limits
-from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed, RuntimeUnavailable
+from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
 
 API_PREFIX = "/v4.0.0/libpod"  # Podman 4.3 and 5.4 both understand this version
 
 READ_BYTES = 64 * 1024
 _ANSWER_BYTES_MAX = 8 * 1024 * 1024
+_THREAD_EXTRA_SECONDS = 5.0
+_FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.01, 1.0
 
 
 async def request(
@@ -93,6 +95,25 @@ async def open_answer(
         yield event.status_code, pieces()
 
 
+async def ping(socket_path: str) -> None:
+    """Raise RuntimeUnavailable unless the service answers. Podman takes no lock and reads no file for this call."""
+    try:
+        with trio.fail_after(limits.PODMAN_CALL_SECONDS):
+            status, _ = await request(socket_path, "GET", "/_ping")
+    except trio.TooSlowError as error:
+        raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for a ping") from error
+    if status != 200:
+        raise RuntimeUnavailable(f"podman answers its ping with {status}")
+
+
+def poll_pauses() -> Iterator[float]:
+    """Yield growing pauses between polls, so that waiting for a busy Podman does not add to its load."""
+    seconds = _FIRST_POLL_SECONDS
+    while True:
+        yield seconds
+        seconds = min(_LONGEST_POLL_SECONDS, 1.25 * seconds)
+
+
 def error_message(data: bytes) -> str:
     """Return the message in Podman's error body."""
     try:
@@ -146,7 +167,8 @@ class PodmanClient:
         self._socket_path = socket_path
         self._api = APIClient(base_url=f"unix://{socket_path}", version=API_PREFIX.split("/")[1].removeprefix("v"))
         calls = max(2, min(limits.PODMAN_CALLS_AT_ONCE, 2 * (os.cpu_count() or 1)))
-        self._limiter = trio.CapacityLimiter(calls)
+        self._turns = trio.Semaphore(calls)
+        self._threads = trio.CapacityLimiter(calls)
 
     async def call(
         self,
@@ -156,8 +178,10 @@ class PodmanClient:
         body: Any = None,
         content_type: str = "application/json",
     ) -> Any:
-        """Return an answer with a status below 400. A thread whose deadline has passed still counts until its own
-        timeout.
+        """Return an answer with a status below 400.
+
+        The deadline starts when it is the call's turn, so that a long queue does not make calls fail halfway. A thread
+        whose caller was cancelled still counts until its own timeout.
 
         Raise ContainerNotFound (404, whatever was not found), RuntimeFailed or RuntimeUnavailable.
         """
@@ -166,17 +190,17 @@ class PodmanClient:
         options: dict[str, Any] = {"params": query or {}, "headers": {"Content-Type": content_type}}
         if data is not None:
             options["data"] = data
+        # The thread's own timeout comes later than ours, so that a slow answer is never mistaken for a refusal.
+        send = functools.partial(verb, path, timeout=limits.PODMAN_CALL_SECONDS + _THREAD_EXTRA_SECONDS, **options)
         try:
-            with trio.fail_after(limits.PODMAN_CALL_SECONDS):
-                answer = await trio.to_thread.run_sync(
-                    functools.partial(verb, path, timeout=float(limits.PODMAN_CALL_SECONDS), **options),
-                    abandon_on_cancel=True,
-                    limiter=self._limiter,
-                )
+            with trio.fail_after(limits.PODMAN_QUEUE_SECONDS) as scope:
+                async with self._turns:
+                    scope.deadline = trio.current_time() + limits.PODMAN_CALL_SECONDS
+                    answer = await trio.to_thread.run_sync(send, abandon_on_cancel=True, limiter=self._threads)
         except (requests.RequestException, APIError, OSError) as error:
             raise RuntimeUnavailable(f"podman does not answer at {self._socket_path}: {error}") from error
         except trio.TooSlowError as error:
-            raise RuntimeUnavailable(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
+            raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
         if answer.status_code == 404:
             raise ContainerNotFound(error_message(answer.content))
         if answer.status_code >= 400:

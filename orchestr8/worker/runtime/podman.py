@@ -35,7 +35,7 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
     SandboxSpec,
 )
-from orchestr8.worker.runtime.client import PodmanClient, request
+from orchestr8.worker.runtime.client import PodmanClient, ping
 from orchestr8.worker.runtime.isolation import (
     ResourceLimits,
     are_limits_applied,
@@ -45,7 +45,7 @@ from orchestr8.worker.runtime.isolation import (
 from orchestr8.worker.runtime.log_folders import LogFolders
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
 from orchestr8.worker.runtime.pod_groups import PodGroups
-from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
+from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_repair import PodmanRepair
 from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
@@ -54,6 +54,7 @@ from orchestr8.worker.runtime.processes import kill_exec_monitors
 from orchestr8.worker.runtime.sessions import kill_command, open_attachment, open_exec
 
 _EVENTS_BUFFER = 1024
+_KILL_COMMAND_SECONDS = 5
 _REMOVE_TRIES = 3
 _SIGKILL_ANSWER_SECONDS = 10
 
@@ -109,9 +110,7 @@ class PodmanRuntime:
     # -- the service ----------------------------------------------------------------------------------
 
     async def ping(self) -> None:
-        status, _ = await request(self._socket_path, "GET", "/_ping")
-        if status != 200:
-            raise RuntimeUnavailable(f"podman answers its ping with {status}")
+        await ping(self._socket_path)
 
     async def version(self) -> str:
         """Return the version. It comes from the ping, because Podman's own version call takes up to a second."""
@@ -328,7 +327,7 @@ class PodmanRuntime:
             try:
                 yield session
             finally:
-                with trio.CancelScope(shield=True), trio.move_on_after(SETTLE_SECONDS):
+                with trio.CancelScope(shield=True), trio.move_on_after(_KILL_COMMAND_SECONDS):
                     await kill_command(session)
 
     @contextlib.asynccontextmanager

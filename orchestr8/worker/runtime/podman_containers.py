@@ -12,12 +12,12 @@ from typing import Any
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.worker.runtime import translate
 from orchestr8.worker.runtime.base import ContainerNotFound, ContainerPhase, RuntimeContainer, RuntimeFailed
-from orchestr8.worker.runtime.client import PodmanClient
+from orchestr8.worker.runtime.client import PodmanClient, poll_pauses
 from orchestr8.worker.runtime.processes import ProcessWatcher, is_conmon
 
-SETTLE_SECONDS = 5  # how long conmon may take after the end of a process to write its exit code
 _SETTLE_POLL_SECONDS = 0.01
 _INSPECT_TRIES = 10
 _GONE = ("no such container", "container not known", "layer not known")
@@ -66,14 +66,17 @@ class PodmanContainers:
         return await self.settle(await self.report(container_id))
 
     async def settle(self, report: dict[str, Any]) -> RuntimeContainer:
-        """Return the state in the report, or in a later one if this one is not final."""
+        """Return the state in the report, or in a later one if this one is not final.
+
+        Giving up early on a slow host would report a container that succeeded as failed with an unknown exit code.
+        """
         container_id = report["Id"]
-        with trio.move_on_after(SETTLE_SECONDS):
-            while True:
+        with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
+            for pause_seconds in poll_pauses():
                 state, is_final = self._interpret(report)
                 if is_final:
                     break
-                await trio.sleep(_SETTLE_POLL_SECONDS)
+                await trio.sleep(pause_seconds)
                 report = await self.report(container_id)
         state, _ = self._interpret(report)
         if container_id in self.pods:

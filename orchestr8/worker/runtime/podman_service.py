@@ -23,14 +23,14 @@ import trio
 from orchestr8.doctor.host_checks import INSTALL
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime.base import RuntimeUnavailable
-from orchestr8.worker.runtime.client import request
+from orchestr8.worker.runtime.client import ping
 
 START_SECONDS = 30
 _POLL_SECONDS = 0.02
 _BACKOFF_SECONDS_FIRST = 0.1
 _BACKOFF_SECONDS_MAX = 5.0  # the node can start nothing meanwhile
 _STABLE_SECONDS = 60
-_PING_SECONDS = 5
+_STOP_SECONDS = 5
 _CREDENTIALS = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid and gid of the listening process
 
 
@@ -58,13 +58,12 @@ async def open_service(
 
 
 async def is_service_answering(socket_path: str) -> bool:
-    with trio.move_on_after(_PING_SECONDS):
-        try:
-            status, _ = await request(socket_path, "GET", "/_ping")
-        except RuntimeUnavailable:
-            return False
-        return status == 200
-    return False
+    """Wait as long as for any call: replacing a service that is only slow would leave two of them running."""
+    try:
+        await ping(socket_path)
+    except RuntimeUnavailable:
+        return False
+    return True
 
 
 async def reload_registries(socket_path: str) -> None:
@@ -156,5 +155,5 @@ async def _run(command: list[str], environment: Mapping[str, str], folder: Path)
     finally:
         if process.returncode is None:
             process.terminate()
-            with trio.CancelScope(shield=True), trio.move_on_after(_PING_SECONDS):
+            with trio.CancelScope(shield=True), trio.move_on_after(_STOP_SECONDS):
                 await process.wait()

@@ -111,6 +111,16 @@ def is_in_container(pid: int, container_id: str) -> bool:
         return False
 
 
+def process_age_seconds(pid: int) -> float:
+    """Return for how long the process has existed, or 0 if it has ended."""
+    try:
+        state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return 0.0
+    started_at = int(fields[18]) / os.sysconf("SC_CLK_TCK")  # proc_pid_stat(5): starttime
+    return 0.0 if state == "Z" else time.clock_gettime(time.CLOCK_BOOTTIME) - started_at
+
+
 @contextlib.contextmanager
 def _closing(descriptor: int) -> Iterator[None]:
     """Close the descriptor at the end of the block, and tell trio, which may still watch it."""

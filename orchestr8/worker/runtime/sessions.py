@@ -25,6 +25,7 @@ import h11
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.errors import DeadlineExceeded
 from orchestr8.worker.runtime.base import (
     Attachment,
@@ -34,13 +35,12 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
     RuntimeUnavailable,
 )
-from orchestr8.worker.runtime.client import READ_BYTES, error_message, next_event, open_request, request
+from orchestr8.worker.runtime.client import READ_BYTES, error_message, next_event, open_request, poll_pauses, request
 from orchestr8.worker.runtime.logs import follow_output
-from orchestr8.worker.runtime.processes import end_exec_monitor
+from orchestr8.worker.runtime.processes import end_exec_monitor, process_age_seconds
 
 _RESIZE_TRIES = 5
-_EXIT_POLL_SECONDS = 0.01
-_EXIT_WAIT_SECONDS = 10
+_RESIZE_PAUSE_SECONDS = 0.01
 _CLOSE_SECONDS = 5
 _CHANNELS = {1: "stdout", 2: "stderr"}
 
@@ -74,7 +74,7 @@ class PodmanStreams:
             status, _ = await request(self._socket_path, "POST", f"{self._path}/resize", query=query)
             if status < 400:
                 return
-            await trio.sleep(_EXIT_POLL_SECONDS)
+            await trio.sleep(_RESIZE_PAUSE_SECONDS)
 
     async def receive(self) -> tuple[str, bytes] | None:
         while not self._ready:
@@ -99,13 +99,17 @@ class PodmanExec(PodmanStreams):
 
     async def exit_code(self) -> int:
         """Return the exit code. Call this after ``receive`` has returned None."""
-        with trio.move_on_after(_EXIT_WAIT_SECONDS):
-            while True:
+        with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
+            for pause_seconds in poll_pauses():
                 session = await self.inspect()
                 if not session.get("Running"):
                     return int(session.get("ExitCode") or 0)
-                await trio.sleep(_EXIT_POLL_SECONDS)
+                await trio.sleep(pause_seconds)
         raise DeadlineExceeded("the command closed its output but did not end")
+
+    async def running_seconds(self) -> float:
+        session = await self.inspect()
+        return process_age_seconds(int(session.get("Pid") or 0)) if session.get("Running") else 0.0
 
     async def inspect(self) -> dict[str, Any]:
         status, data = await request(self._socket_path, "GET", f"/exec/{self.id}/json")

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.api import durations, quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.pods.pod import Pod
@@ -155,9 +156,14 @@ class EvictionManager:
             return False
         text = ranking.message(short, candidate)
         get_logger().warning("a pod is ended", pod=task.name.name, namespace=task.name.namespace, why=text)
-        task.fail(EVICTED, text, self._grace_seconds(short, task.pod))
+        grace_seconds = self._grace_seconds(short, task.pod)
+        task.fail(EVICTED, text, grace_seconds)
+        # A slow runtime must not cost a second pod while the first one still holds its memory.
+        with trio.move_on_after(grace_seconds + limits.PODMAN_CALL_SECONDS):
+            while task.observed.running():  # noqa: ASYNC110 - few looks, rarely
+                await trio.sleep(0.2)
         with trio.move_on_after(GONE_SECONDS):
-            while task.observed.running() or task.observed.sandbox is not None:  # noqa: ASYNC110 - few looks, rarely
+            while task.observed.sandbox is not None:  # noqa: ASYNC110 - few looks, rarely
                 await trio.sleep(0.2)
         return True
 

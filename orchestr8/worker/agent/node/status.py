@@ -34,19 +34,18 @@ from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
-from orchestr8.wakeup import Wakeup
+from orchestr8.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext, AgentSettings
 from orchestr8.worker.agent.eviction.thresholds import DISK, MEMORY, PIDS
 from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.capacity import allocatable, capacity
 from orchestr8.worker.agent.node.network import NO_NETWORK_REPORT, ConditionRow, NodeNetworkReport
+from orchestr8.worker.agent.node.runtime_health import RuntimeHealth, RuntimeProblem
 from orchestr8.worker.agent.pods.devices import DeviceManager
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 from orchestr8.worker.runtime.image_store import Image
 
 STATUS_SECONDS = 10.0
-SILENT_SECONDS = 15.0  # when the runtime has not answered for so long the node reports that it is not ready
-_LOOK_SECONDS = 5.0
 _RETRY_SECONDS = 1.0
 IMAGES_TOLD = 50  # Kubernetes has the same limit: the scheduler only needs the large ones
 
@@ -63,6 +62,7 @@ class NodeStatusManager:
         self,
         context: AgentContext,
         devices: DeviceManager,
+        health: RuntimeHealth,
         node_ips: Callable[[], tuple[str, ...]],
         pressures: Callable[[], frozenset[str]],
         network: Callable[[], NodeNetworkReport],
@@ -71,6 +71,7 @@ class NodeStatusManager:
     ) -> None:
         self._context = context
         self._devices = devices
+        self._health = health
         self._node_ips = node_ips
         self._pressures = pressures
         self._network = network
@@ -79,9 +80,6 @@ class NodeStatusManager:
         self._runtime_version = ""
         self._status = NodeStatus()
         self._images: list[Image] = []
-        self._answered_at = context.clock.monotonic_seconds()
-        self._answers = True
-        self._listing_problem = ""
         self._stopping = False
 
     def node(self) -> Node:
@@ -99,15 +97,9 @@ class NodeStatusManager:
         if reported.get("Ready") != own.get("Ready"):
             self._woken.set()
 
-    def listed(self, problem: str) -> None:
-        """Take notice of why the runtime does not tell what runs, without which no pod starts; empty: it has told."""
-        if problem != self._listing_problem:
-            self._listing_problem = problem
-            self._woken.set()
-
     async def run(self) -> None:
         while True:
-            with trio.move_on_after(STATUS_SECONDS if self._answers else _LOOK_SECONDS) as quiet:
+            with trio.move_on_after(STATUS_SECONDS) as quiet:
                 await self._woken.wait()
             before = self._status
             await self.refresh()
@@ -121,22 +113,31 @@ class NodeStatusManager:
         await self.refresh()
         self._context.outbox.node_status(codec.encode(self._status))
 
-    async def refresh(self, look_seconds: float = _LOOK_SECONDS) -> None:
-        """Make the status anew. ``look_seconds``: how long the runtime has to answer."""
-        context, now = self._context, self._context.clock.monotonic_seconds()
+    async def list_images_periodically(self) -> None:
+        """Keep the images current, in a task of its own so that a busy runtime delays no other part of the status."""
+        while True:
+            await self.list_images()
+            await trio.sleep_until(next_tick(STATUS_SECONDS))
+
+    async def list_images(self) -> None:
+        """Read the runtime's version and images. After a failure the status keeps the previous values."""
+        runtime, before = self._context.runtime, (self._runtime_version, self._images)
+        self._health.record_call_started()
         try:
-            with trio.fail_after(look_seconds):
-                self._runtime_version = self._runtime_version or await context.runtime.version()
-                self._images = await context.runtime.images.list()
-            self._answers = not self._listing_problem
-            self._answered_at = now if self._answers else self._answered_at
-        except (RuntimeUnavailable, RuntimeFailed, trio.TooSlowError) as error:
-            self._answers = False
-            get_logger().warning("the runtime is silent", why=str(error) or f"no answer in {look_seconds:.0f} s")
+            self._runtime_version = self._runtime_version or await runtime.version()
+            self._images = await runtime.images.list()
+        except (RuntimeUnavailable, RuntimeFailed) as error:
+            get_logger().warning("the runtime did not list its images", why=error.message)
+            return
+        self._health.record_call_answered()
+        if (self._runtime_version, self._images) != before:
+            self._woken.set()
+
+    async def refresh(self) -> None:
+        """Rebuild the status."""
+        context = self._context
         await self._devices.refresh(context.host)
         has_haproxy = await context.host.has_haproxy()
-        silent = context.clock.monotonic_seconds() - self._answered_at > SILENT_SECONDS
-        why = f": {self._listing_problem}" if self._listing_problem else ""
         self._status = node_status(
             context.settings,
             self._node_ips(),
@@ -148,7 +149,7 @@ class NodeStatusManager:
             network=self._network(),
             newest=self._newest(self._images),
             runtime_version=self._runtime_version,
-            runtime_problem=f"podman does not answer{why}" if silent else "",
+            runtime_problem=self._health.problem,
             stopping=self._stopping,
             has_haproxy=has_haproxy,
             before=self._status,
@@ -186,7 +187,7 @@ def node_status(
     network: NodeNetworkReport = NO_NETWORK_REPORT,
     newest: tuple[NewestImage, ...] = (),
     runtime_version: str,
-    runtime_problem: str,
+    runtime_problem: RuntimeProblem | None,
     stopping: bool = False,
     has_haproxy: bool = False,
     before: NodeStatus,
@@ -194,8 +195,8 @@ def node_status(
 ) -> NodeStatus:
     """Return the status of this node.
 
-    ``pressures``: the pressure conditions that it has. ``runtime_problem``: why pods cannot be run at the moment;
-    empty: they can. ``stopping``: the host is shutting down. ``before``: the status reported last. ``devices``:
+    ``pressures``: the pressure conditions that it has. ``runtime_problem``: why pods cannot be started now, if
+    they cannot. ``stopping``: the host is shutting down. ``before``: the status reported last. ``devices``:
     the units that pods may ask for, by resource. ``network``: the report of the node's network.
     """
     offered = {resource: str(len(unit_ids)) for resource, unit_ids in devices.items()}
@@ -235,7 +236,7 @@ def node_status(
 
 def _conditions(
     pressures: frozenset[str],
-    runtime_problem: str,
+    runtime_problem: RuntimeProblem | None,
     stopping: bool,
     network: tuple[ConditionRow, ...],
     before: NodeStatus,
@@ -243,14 +244,17 @@ def _conditions(
 ) -> Iterable[NodeCondition]:
     earlier = {condition.type: condition for condition in before.conditions}
     memory, disk, pids = (name in pressures for name in (MEMORY, DISK, PIDS))
-    answers, ready = not runtime_problem, not runtime_problem and not stopping
+    runtime_message = runtime_problem.message if runtime_problem is not None else ""
+    is_down = runtime_problem is not None and runtime_problem.is_down
+    runtime_reason = "PodmanAnswers" if runtime_problem is None else "PodmanSilent" if is_down else "PodmanSlow"
+    ready = not is_down and not stopping
     reason = "KubeletReady" if ready else "NodeShutdown" if stopping else "KubeletNotReady"
-    message = "the host is shutting down" if stopping else runtime_problem or "the node runs pods"
+    message = "the host is shutting down" if stopping else runtime_message if is_down else "the node runs pods"
     table = [
         (MEMORY, memory, "KubeletHasInsufficientMemory" if memory else "KubeletHasSufficientMemory", ""),
         (DISK, disk, "KubeletHasDiskPressure" if disk else "KubeletHasNoDiskPressure", ""),
         (PIDS, pids, "KubeletHasInsufficientPID" if pids else "KubeletHasSufficientPID", ""),
-        ("RuntimeReady", answers, "PodmanAnswers" if answers else "PodmanSilent", runtime_problem),
+        ("RuntimeReady", runtime_problem is None, runtime_reason, runtime_message),
         ("Ready", ready, reason, message),
         *network,
     ]

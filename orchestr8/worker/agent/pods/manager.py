@@ -68,10 +68,10 @@ class PodManager:
         self._held = False
         self._swept = False
 
-    async def adopt_running_pods(self, listed: Callable[[str], None]) -> None:
+    async def adopt_running_pods(self, listed: Callable[[RuntimeUnavailable | RuntimeFailed | None], None]) -> None:
         """Find what the runtime has of ours at the start, however long that takes; only then pods are looked after.
 
-        ``listed`` gets the reason of each failure, and an empty text at last.
+        ``listed`` gets the error of each failed attempt, and None after the successful one.
         """
         why = ""
         while not self.adopted.is_set():
@@ -82,9 +82,9 @@ class PodManager:
                 if error.message != why:
                     get_logger().warning("pods wait for the runtime to tell what runs", why=error.message)
                 why = error.message
-                listed(why)
+                listed(error)
                 await trio.sleep(_RETRY_SECONDS)
-        listed("")
+        listed(None)
         self.reconcile(before=self._context.assignments(), confirmed=False)
 
     def _adopt(self, sandboxes: list[Sandbox]) -> None:

@@ -2,27 +2,31 @@
 
 Liveness and readiness wait for the startup probe. A container without a startup probe has started, one without a
 readiness probe is ready once started. HTTP succeeds from 200 to 399, a command with exit code 0, a connection when it
-is accepted. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes".
+is accepted. A command's timeout counts only the time for which its process runs, so a slow runtime never fails a
+probe. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes".
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, PodStatus, Probe
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import DeadlineExceeded, Orchestr8Error
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.pods.observed import ProbeState
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
-from orchestr8.worker.runtime.base import ExecSpec, Runtime
+from orchestr8.worker.runtime.base import ExecSession, ExecSpec, Runtime, RuntimeUnavailable
 
 Attempt = Callable[[Probe], Awaitable[None]]
 ReportProbeState = Callable[[ProbeState], None]
 RecordProbeFailure = Callable[[str, str], None]
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
+_AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
 
 
 class ProbeErrored(ProbeFailed):
@@ -172,7 +176,8 @@ async def _once(
     kind: str, probe: Probe, tally: ProbeCounts, attempt: Attempt, complain: RecordProbeFailure
 ) -> ProbeCounts:
     problem = ""
-    with trio.move_on_after(probe.timeout_seconds or 1) as scope:
+    # A command enforces its own timeout, because it has to leave out the runtime's delays.
+    with trio.move_on_after(math.inf if probe.exec is not None else probe.timeout_seconds or 1) as scope:
         try:
             await attempt(probe)
         except ProbeErrored as error:
@@ -194,9 +199,10 @@ async def run_handler(
     action: Probe | LifecycleHandler, container: Container, container_id: str, *, ip: str, host: Host, runtime: Runtime
 ) -> None:
     """Carry out a probe or hook. Raises ProbeFailed with the reason when it fails. The deadline is the caller's
-    scope."""
+    scope, except for the command of a probe."""
     if action.exec is not None:
-        await _exec(action.exec.command, container_id, runtime)
+        timeout_seconds = (action.timeout_seconds or 1) if isinstance(action, Probe) else math.inf
+        await _exec(action.exec.command, container_id, runtime, timeout_seconds)
     elif action.http_get is not None:
         await _http_get(action.http_get, container, ip, host)
     elif action.tcp_socket is not None:
@@ -222,17 +228,35 @@ def port_number(container: Container, port: int | str) -> int:
     return named
 
 
-async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime) -> None:
+async def _exec(command: tuple[str, ...], container_id: str, runtime: Runtime, timeout_seconds: float) -> None:
     output = bytearray()
     try:
-        async with runtime.exec(container_id, ExecSpec(command=command)) as session:
-            while (piece := await session.receive()) is not None:
-                output += piece[1][: OUTPUT_BYTES_MAX - len(output)]
-            code = await session.exit_code()
+        with trio.fail_after(timeout_seconds + limits.PODMAN_CALL_SECONDS):
+            async with runtime.exec(container_id, ExecSpec(command=command)) as session:
+                in_time = await _read_output(session, output, timeout_seconds)
+                code = await session.exit_code() if in_time else None
+    except (trio.TooSlowError, DeadlineExceeded) as error:
+        raise ProbeErrored(f"the runtime did not run the command within {limits.PODMAN_CALL_SECONDS} s") from error
+    except RuntimeUnavailable as error:
+        raise ProbeErrored(error.message) from error
     except Orchestr8Error as error:
         raise ProbeFailed(error.message) from error
+    if code is None:
+        raise ProbeFailed(f"no answer within {timeout_seconds} s")
     if code != 0:
         raise ProbeFailed(output.decode(errors="replace").strip() or f"command ended with {code}")
+
+
+async def _read_output(session: ExecSession, output: bytearray, timeout_seconds: float) -> bool:
+    """Read the output to its end. Return False as soon as the command's process is older than the timeout."""
+    left_seconds = timeout_seconds
+    while left_seconds > _AGE_RESOLUTION_SECONDS:
+        with trio.move_on_after(left_seconds):
+            while (piece := await session.receive()) is not None:
+                output += piece[1][: OUTPUT_BYTES_MAX - len(output)]
+            return True
+        left_seconds = timeout_seconds - await session.running_seconds()
+    return False
 
 
 async def _http_get(action: HTTPGetAction, container: Container, ip: str, host: Host) -> None:

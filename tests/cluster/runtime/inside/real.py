@@ -3,6 +3,7 @@ behind."""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import signal
@@ -13,7 +14,9 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 
+from orchestr8 import limits
 from orchestr8.worker.runtime.base import (
     EXIT_CODE_UNKNOWN,
     ContainerPhase,
@@ -76,8 +79,8 @@ def conmons() -> set[int]:
 
 async def test_limits_are_really_set_in_the_cgroup() -> None:
     async with opened() as (runtime, sandbox):
-        limits = {"limits": ResourceLimits(memory_bytes=64 * MIB, cpu_millis=250, cpu_shares=512), "pids_limit": 77}
-        state = await started(runtime, sandbox, FOREVER, **limits)
+        wanted = {"limits": ResourceLimits(memory_bytes=64 * MIB, cpu_millis=250, cpu_shares=512), "pids_limit": 77}
+        state = await started(runtime, sandbox, FOREVER, **wanted)
         assert int(cgroup_file(state.pid, "memory", "memory.limit_in_bytes", "memory.max")) == 64 * MIB
         assert int(cgroup_file(state.pid, "pids", "pids.max", "pids.max")) == 77
         assert cgroup_file(state.pid, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0] == "25000"
@@ -174,6 +177,41 @@ async def test_a_killed_service_comes_back_and_nothing_of_the_containers_is_lost
                 except Exception:  # noqa: BLE001 - whatever it is, it must pass
                     await trio.sleep(0.05)
         assert (await ended(runtime, state.id)).exit_code == 9
+
+
+async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_is_full() -> None:
+    """An image load holds the same lock."""
+    async with open_podman(SOCKET) as runtime, trio.open_nursery() as nursery:
+        answered: list[object] = []
+
+        async def list_images() -> None:
+            answered.append(await runtime.images.list())
+
+        (lock_path,) = await trio.Path(await runtime.images.folder()).glob("*-images/images.lock")
+        async with await lock_path.open("r+") as lock:
+            fcntl.lockf(lock.fileno(), fcntl.LOCK_EX)
+            for _ in range(2 * limits.PODMAN_CALLS_AT_ONCE):
+                nursery.start_soon(list_images)
+            await trio.testing.wait_all_tasks_blocked()
+            with trio.fail_after(20):
+                for _ in range(20):
+                    await runtime.ping()
+            assert answered == []
+    assert len(answered) == 2 * limits.PODMAN_CALLS_AT_ONCE
+
+
+async def test_a_command_has_an_age_only_while_it_runs() -> None:
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, FOREVER)
+        began = trio.current_time()
+        async with runtime.exec(state.id, ExecSpec(command=("cat",), stdin=True)) as session:
+            with trio.fail_after(20):
+                while (age := await session.running_seconds()) < 0.1:  # noqa: ASYNC110
+                    await trio.sleep(0.02)
+            assert age <= trio.current_time() - began + 0.01
+            await session.send_eof()
+            assert await session.receive() is None
+            assert await session.running_seconds() == 0
 
 
 async def test_containers_of_others_are_never_seen() -> None:

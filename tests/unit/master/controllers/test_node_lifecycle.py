@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from orchestr8 import limits
-from orchestr8.api.cluster.node import Node, Taint
+from orchestr8.api.cluster.node import Node, NodeCondition, Taint
 from orchestr8.api.meta import OwnerReference, with_metadata
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, Toleration
@@ -63,6 +63,14 @@ class Cluster(World):
 
     def taints(self, name: str) -> set[tuple[str, str]]:
         return {(taint.key, taint.effect) for taint in self.get(Node, name, "").spec.taints}
+
+    def report(self, name: str, **conditions: str) -> None:
+        """Set the conditions as the node's worker would."""
+        reported = tuple(NodeCondition(type=kind, status=status) for kind, status in conditions.items())
+        self.change(self.get(Node, name, ""), status={"conditions": reported})
+
+    def untouched_pods(self) -> set[str]:
+        return {each.metadata.name for each in self.list(Pod) if each.metadata.deletion_timestamp is None}
 
     def run_pod(self, name: str, on: str, *tolerations: Toleration, owner: str = "ReplicaSet"):
         """``owner`` "": nobody replaces it."""
@@ -348,6 +356,77 @@ def test_a_node_that_says_it_is_not_ready_is_tainted_and_its_pods_end_gracefully
     assert cluster.get(Pod, "a").metadata.deletion_timestamp is None, "its node lives, and so does it"
     cluster.pass_time(2)
     assert cluster.get(Pod, "a").metadata.deletion_timestamp is not None
+
+
+@pytest.mark.parametrize(
+    ("states", "kept"),
+    [
+        ("N", "N"),
+        ("NN", "NN"),
+        ("NR", "R"),
+        ("NS", "NS"),
+        ("NNR", "NNR"),
+        ("NRR", "RR"),
+        ("NNRR", "RR"),
+        ("NNSRR", "NNSRR"),
+        ("SSSRR", "SSSRR"),
+        ("SSSRRR", "RRR"),
+    ],
+)
+def test_nothing_is_evicted_while_all_or_most_nodes_are_unhealthy(states, kept):
+    """One letter per node: Ready, NotReady by its own report, or Silent. They fail a few seconds apart."""
+    names = [f"{state.lower()}{number}" for number, state in enumerate(states)]
+    cluster = Cluster(*names)
+    for name in names:
+        cluster.run_pod(name, name, owner="")
+    for name in names:
+        if name.startswith("n"):
+            cluster.report(name, Ready="False")
+        elif name.startswith("s"):
+            cluster.dead.add(name)
+        cluster.pass_time(3 * LEASE)
+    cluster.pass_time(limits.NOT_READY_EVICTION_SECONDS + 10)
+    assert "".join(name[0].upper() for name in names if name in cluster.untouched_pods()) == kept
+
+
+def test_the_last_node_to_recover_from_a_mass_failure_gets_its_full_time():
+    cluster = Cluster("n1", "n2")
+    cluster.run_pod("a", "n1")
+    cluster.report("n1", Ready="False")
+    cluster.pass_time(10)
+    cluster.report("n2", Ready="False")
+    cluster.pass_time(limits.NOT_READY_EVICTION_SECONDS)
+    cluster.report("n2", Ready="True")
+    cluster.pass_time(limits.NOT_READY_EVICTION_SECONDS - 1)
+    assert cluster.untouched_pods() == {"a"}
+    cluster.pass_time(3)
+    assert cluster.untouched_pods() == set()
+
+
+def test_fencing_evicts_during_a_mass_failure():
+    cluster = Cluster("n1")
+    ordered_pod(cluster, "db-0", "n1")
+    cluster.dead = {"n1"}
+    cluster.pass_time(60)
+    assert cluster.untouched_pods() == {"db-0"}
+    fenced = cluster.get(Node, "n1", "")
+    cluster.change(fenced, spec={"taints": (*fenced.spec.taints, Taint(key=OUT_OF_SERVICE_TAINT, effect="NoExecute"))})
+    cluster.pass_time(1)
+    assert cluster.get(Pod, "db-0") is None
+
+
+def test_a_node_with_a_slow_runtime_gets_no_new_pods_and_keeps_its_own():
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.run_pod("a", "n1")
+    cluster.report("n1", Ready="False", RuntimeReady="False")
+    cluster.pass_time(1)
+    cluster.report("n1", Ready="True", RuntimeReady="False")
+    cluster.pass_time(limits.NOT_READY_EVICTION_SECONDS + 10)
+    assert cluster.taints("n1") == {(NOT_READY_TAINT, "NoSchedule")}
+    assert cluster.untouched_pods() == {"a"}
+    cluster.report("n1", Ready="True", RuntimeReady="True")
+    cluster.pass_time(1)
+    assert cluster.taints("n1") == set()
 
 
 @pytest.mark.conformance("Pod Eviction, Toleration limits")

@@ -124,6 +124,10 @@ NO_CLASS = event("PersistentVolumeClaim", "ProvisioningFailed", 'storageclass "s
             "node w1 is not ready for pods: Podman's service does not answer (it is locked), for 5 m",
         ),
         (
+            [node(condition("Ready", "True"), condition("RuntimeReady", "False", reason="PodmanSlow", message="slow"))],
+            "node w1 keeps its pods but gets no new ones: slow, for 5 m",
+        ),
+        (
             [node(condition("Ready", "False", message="the host is shutting down"), condition("RuntimeReady", "True"))],
             "node w1 is not ready: the host is shutting down, for 5 m.",
         ),

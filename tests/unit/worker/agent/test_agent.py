@@ -486,13 +486,12 @@ async def test_a_hung_runtime_makes_the_node_not_ready_for_as_long_and_stops_no_
         before = await w.running("uid-web")
         w.runtime.hangs = True
         began, beats = trio.current_time(), len(w.cluster.heartbeats)
+        await w.cluster.until(lambda: w.cluster.condition("RuntimeReady") == "False")
+        assert trio.current_time() - began <= 30
         await w.cluster.until(lambda: w.cluster.condition("Ready") == "False")
-        assert trio.current_time() - began <= 30
-        await trio.sleep(30)
+        assert limits.PODMAN_CALL_SECONDS <= trio.current_time() - began <= limits.PODMAN_CALL_SECONDS + 15
         w.runtime.hangs = False
-        began = trio.current_time()
-        await w.cluster.until(lambda: w.cluster.condition("Ready") == "True")
-        assert trio.current_time() - began <= 30
+        await w.cluster.until(lambda: w.cluster.condition("Ready") == w.cluster.condition("RuntimeReady") == "True")
         assert len(w.cluster.heartbeats) - beats >= 40
         await trio.sleep(100)
         assert await w.running("uid-web") == before

@@ -12,6 +12,7 @@ from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.errors import ConfigError
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import HostFacts
+from orchestr8.worker.agent.node.runtime_health import RuntimeProblem
 from orchestr8.worker.agent.node.status import node_object, node_status
 from orchestr8.worker.runtime.image_store import Image
 from tests.fakes.host import FakeHost
@@ -27,7 +28,7 @@ async def known() -> HostFacts:
 def status_of(
     facts: HostFacts,
     *pressures: str,
-    problem: str = "",
+    problem: RuntimeProblem | None = None,
     stopping: bool = False,
     before: NodeStatus | None = None,
     now: dt.datetime = NOW,
@@ -76,7 +77,7 @@ async def test_conditions_turn_with_the_host_and_keep_their_time_otherwise() -> 
 
 
 async def test_a_silent_runtime_makes_the_node_not_ready() -> None:
-    status = status_of(await known(), problem="podman does not answer")
+    status = status_of(await known(), problem=RuntimeProblem("podman does not answer", is_down=True))
     ready = next(condition for condition in status.conditions if condition.type == "Ready")
     assert (ready.status, ready.message) == ("False", "podman does not answer")
 
