@@ -10,6 +10,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ import h2.events
 from orchestr8.master.controllers.proxy import haproxy, secret
 from orchestr8.master.controllers.proxy.pods import SUPERVISOR, SUPERVISOR_KEY
 from orchestr8.master.controllers.routes.model import Certificate, Routes
+from tests import denied_signals
 from tests.cluster.api import until
 from tests.echoes import Echoes, joined, load_certificate
 from tests.ports import free_port
@@ -48,7 +50,10 @@ class Answer:
 
 
 class Proxy:
-    """``nameserver``: the only one that it asks, instead of this host's."""
+    """``nameserver``: the only one that it asks, instead of this host's.
+
+    ``denied``: the signals that it may not send from its next start on, as ``denied_signals.py`` takes them.
+    """
 
     def __init__(self, folder: Path, run: Path, environment: Mapping[str, str]) -> None:
         number = free_port()  # no other test process has it
@@ -58,6 +63,7 @@ class Proxy:
         self._environment = {"LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
         self._supervisor: subprocess.Popen[bytes] | None = None
         self._version, self._pids = "", set()
+        self.denied = ""
         for each in (self._config, self._data):
             each.mkdir(parents=True)
         (self._config / SUPERVISOR_KEY).write_bytes(SUPERVISOR)
@@ -99,15 +105,21 @@ class Proxy:
         word = until("the supervisor has tried the configuration", said, holds=bool, step=0.005)[-1]
         with contextlib.suppress(OSError, ValueError):
             self._pids.add(self.pid)
-        if before is not None and before != self.pid:
+        if before is not None and before != self.pid and not self.denied:
             until("the old process accepts no more", lambda: _listens(before), holds=lambda it: not it, step=0.005)
         return word
 
     def _start(self) -> subprocess.Popen[bytes]:
         command = ["/bin/bash", self._config / SUPERVISOR_KEY, self._config, self._data, self._run]
+        if self.denied:
+            command = [sys.executable, denied_signals.__file__, self.denied, *command]
         environment = {"PATH": f"{os.environ['PATH']}:/usr/sbin", "ADDRESS": self.address, **self._environment}
         with self._log.open("ab") as log:
             return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def wait_for_exit(self) -> int:
+        assert self._supervisor is not None
+        return self._supervisor.wait(_SECONDS)
 
     def kill(self) -> None:
         """End all of it as the end of a container does; the next ``offer`` starts it again."""

@@ -1,4 +1,4 @@
-"""Read the end of each proxy's log for `orchestr8 status`, to tell of a configuration that one has refused."""
+"""Read the end of each proxy's log for `orchestr8 status`, to report refused configurations and denied signals."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.limits import KIB
 from orchestr8.master.controllers import ingress
 from orchestr8.master.nodes.sessions import WorkerSessions
-from orchestr8.master.problems.proxies import Verdict, last_verdict, refused_configuration
+from orchestr8.master.problems.proxies import Verdict, denied_signals, last_verdict, refused_configuration
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -39,7 +39,8 @@ class ProxyChecks:
                 async with trio.open_nursery() as nursery:
                     for proxy in proxies.values():
                         nursery.start_soon(self._read, proxy)
-        found = (refused_configuration(each, self._verdicts.get(uid)) for uid, each in proxies.items())
+        checks = (refused_configuration, denied_signals)
+        found = (check(each, self._verdicts.get(uid)) for uid, each in proxies.items() for check in checks)
         return list(filter(None, found))
 
     async def _read(self, proxy: Pod) -> None:

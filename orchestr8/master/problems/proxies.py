@@ -29,6 +29,7 @@ _ENDS_SOON = dt.timedelta(days=14)
 _ENDS_SOON_SHARE = 0.2  # of a short life; ACME renews when a third is left
 _REFUSAL_CHARS_MAX = 300
 _SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
+_NO_SIGNALS_LINE = re.compile(rb"proxy: cannot signal its processes since (\d{1,10})")
 _SWITCHED_ON = '{"spec":{"ingress":{"enabled":true}}}'
 _KINDS = routing.KINDS | hosts.KINDS
 
@@ -37,11 +38,13 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what a proxy has said of a configuration. ``refusal``: "" if it serves it.
 
     ``final``: only a new pod mends it, as Caddy may go on serving on one port what it has refused for the other.
+    ``signals_denied``: it serves the configuration, but cannot retire old processes by a signal.
     """
 
     refusal: str = ""
     since_seconds: float = 0.0
     final: bool = False
+    signals_denied: bool = False
 
 
 class _WatcherLine(msgspec.Struct, frozen=True):
@@ -54,6 +57,8 @@ class _WatcherLine(msgspec.Struct, frozen=True):
 
 def last_verdict(log: bytes) -> Verdict | None:
     for text in reversed(log.splitlines()):
+        if said := _NO_SIGNALS_LINE.fullmatch(text):
+            return Verdict(signals_denied=True, since_seconds=int(said[1]))
         if said := _SUPERVISOR_LINE.fullmatch(text):
             return Verdict(refusal=(said[2] or b"").decode(errors="replace"), since_seconds=int(said[1] or 0))
         if text.startswith(b"{") and b'"watcher"' in text:
@@ -73,7 +78,7 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
     if verdict is None or not verdict.refusal:
         return None
     node, pod = proxy.spec.node_name or "", f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
-    is_taken, since = _port_is_taken(verdict.refusal), verdict.since_seconds
+    is_taken = _port_is_taken(verdict.refusal)
     remedy = f"orchestr8 logs {pod}  # correct or remove the route that it names"
     if is_taken:
         remedy = "ss -ltnp  # stop what has the port" + (f", then: orchestr8 delete pod {pod}" if verdict.final else "")
@@ -85,9 +90,28 @@ def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None
         remedy=remedy,
         severity=FAILURE,
         hosts=(node,) if is_taken else (),
-        since=dt.datetime.fromtimestamp(since, dt.UTC) if 0 < since < 2**32 else None,
+        since=_since(verdict),
         lasting=True,
     )
+
+
+def denied_signals(proxy: Pod, verdict: Verdict | None) -> Problem | None:
+    if verdict is None or not verdict.signals_denied:
+        return None
+    pod = f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
+    return Problem(
+        reason="ProxyCannotSignal",
+        cause="its proxy is not allowed to signal old HAProxy processes, so each change of routes closes connections"
+        " that stay open for another 30 s",
+        hurts=f"node {proxy.spec.node_name}",
+        remedy=f"orchestr8 doctor  # fix the node's AppArmor profile, then: orchestr8 delete pod {pod}",
+        since=_since(verdict),
+        lasting=True,
+    )
+
+
+def _since(verdict: Verdict) -> dt.datetime | None:
+    return dt.datetime.fromtimestamp(verdict.since_seconds, dt.UTC) if 0 < verdict.since_seconds < 2**32 else None
 
 
 def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:

@@ -16,9 +16,10 @@ import websocket
 
 from orchestr8.master.controllers.proxy import haproxy
 from orchestr8.master.controllers.routes.model import Match, Routes, Rule, RuleBackend
-from orchestr8.master.problems.proxies import last_verdict
+from orchestr8.master.problems.proxies import denied_signals, last_verdict
 from tests.cluster.api import until
 from tests.haproxy import Http2Stream, running_proxy
+from tests.unit.master.controllers.cluster import pod
 from tests.unit.master.controllers.proxy.routes import HTTP, HTTPS, certificate, listener, shown, to
 
 
@@ -67,7 +68,15 @@ def test_what_is_open_lives_through_changes_of_routes_certificates_and_backends(
     until("the old process has ended with its last connection", lambda: is_running(first), holds=lambda it: not it)
 
 
-def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(proxy, echoes):
+@pytest.fixture(params=["", "all"], ids=["signals", "no-signals"])
+def either_proxy(request, tmp_path):
+    with running_proxy(tmp_path) as proxy:
+        proxy.denied = request.param
+        yield proxy
+
+
+def test_no_request_fails_during_changes_on_new_connections_or_kept_ones(either_proxy, echoes):
+    proxy = either_proxy
     addresses, statuses, stop = [echoes.start("a"), echoes.start("b")], [], threading.Event()
     proxy.serve(routes(addresses[0]))
 
@@ -184,3 +193,73 @@ def test_a_port_that_is_taken_disturbs_no_other_and_is_served_once_it_is_free(tm
             assert "Address already in use" in said and proxy.ask(HTTP, "h.com").backend == "old"
         until("it has tried again", lambda: last_verdict(proxy.log.encode()).refusal, holds=lambda it: not it)
         assert proxy.ask(HTTPS, "h.com", tls=True).backend == "new"
+
+
+def wait_ended(pid: int) -> None:
+    until("the old process has ended", lambda: is_running(pid), holds=lambda it: not it)
+
+
+def test_without_signals_old_processes_are_retired_and_it_is_reported(tmp_path, echoes):
+    with running_proxy(tmp_path) as proxy:
+        proxy.denied = "all"
+        proxy.serve(routes(echoes.start("v0")))
+        for name in ("v1", "v2", "v3"):
+            before = proxy.pid
+            proxy.serve(routes(echoes.start(name)))
+            wait_ended(before)
+            assert {proxy.ask(HTTP, "h.com").backend for _ in range(12)} == {name}
+        assert "started again" not in proxy.log and "restarts" not in proxy.log
+        problem = denied_signals(pod("ingress-w1", on="w1"), last_verdict(proxy.log.encode()))
+        assert (problem.reason, problem.hurts) == ("ProxyCannotSignal", "node w1")
+
+
+def test_without_signals_an_old_process_accepts_nothing_while_it_drains(tmp_path, echoes):
+    with running_proxy(tmp_path, DRAIN_SECONDS="3600") as proxy:
+        proxy.denied = "all"
+        proxy.serve(routes(echoes.start("old")))
+        first, opened = proxy.pid, open_websocket(proxy)
+        with contextlib.closing(http.client.HTTPConnection(proxy.address, HTTP, timeout=20)) as kept:
+
+            def ask_on_kept_connection() -> str:
+                kept.request("GET", "/")
+                with kept.getresponse() as answer:
+                    answer.read()
+                    return answer.headers["x-echo-backend"]
+
+            assert ask_on_kept_connection() == "old"
+            proxy.serve(routes(echoes.start("new")))
+            until("the kept connection has moved", ask_on_kept_connection, holds=lambda it: it == "new")
+        assert {proxy.ask(HTTP, "h.com").backend for _ in range(30)} == {"new"}
+        assert echoed(opened, "still") == "still"
+        opened.shutdown()
+        wait_ended(first)
+
+
+def test_without_signals_draining_is_bounded_and_a_stuck_process_restarts_the_container(tmp_path, echoes):
+    with running_proxy(tmp_path, DRAIN_SECONDS="1", OVERDUE_SECONDS="3") as proxy:
+        proxy.denied = "all"
+        proxy.serve(routes(echoes.start("a")))
+        opened = open_websocket(proxy)
+        proxy.serve(routes(echoes.start("b")))
+        assert opened.sock.recv(1) == b""
+        opened.shutdown()
+        stuck, opened = proxy.pid, open_websocket(proxy)
+        proxy.serve(routes(echoes.start("c")))
+        os.kill(stuck, signal.SIGSTOP)
+        assert proxy.wait_for_exit() == 1 and f"process {stuck} cannot be retired" in proxy.log
+        opened.shutdown()
+
+
+def test_a_signal_that_fails_unexpectedly_restarts_the_container_once(tmp_path, echoes):
+    with running_proxy(tmp_path) as proxy:
+        proxy.denied = str(signal.SIGUSR1.value)
+        proxy.serve(routes(echoes.start("a")))
+        assert not last_verdict(proxy.log.encode()).signals_denied
+        proxy.hand_over(haproxy.configuration(routes(echoes.start("b"))))
+        assert proxy.wait_for_exit() == 1
+        proxy.kill()
+        proxy.serve(routes(echoes.start("c")))
+        before = proxy.pid
+        proxy.serve(routes(echoes.start("d")))
+        wait_ended(before)
+        assert proxy.ask(HTTP, "h.com").backend == "d" and last_verdict(proxy.log.encode()).signals_denied
