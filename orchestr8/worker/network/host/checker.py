@@ -7,8 +7,9 @@ that exist show which iptables a host uses, the older or the newer. It may use b
 from __future__ import annotations
 
 import json
+import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -75,8 +76,10 @@ class HostChecker:
         if state == self._checked and now < self._look_at:
             return self._problems
         iptables_rules, chains = await self._open_firewall(node), await self._dropping_chains()
-        link = host_address.link_with_address(node.node_ips[0], await host_address.list_links(self._commands))
-        routes, gateways = await self._routes()
+        links = await host_address.list_links(self._commands)
+        link = host_address.link_with_address(node.node_ips[0], links)
+        listed = [route for each in ("-4", "-6") for route in await self._commands.ip_json(each, "route", "show")]
+        routes, gateways = foreign_routes(listed, {str(each["ifname"]) for each in links})
         facts = HostNetworkFacts(
             node_ip=node.node_ips[0],
             link="" if link is None else str(link["ifname"]),
@@ -150,20 +153,25 @@ class HostChecker:
                 dropping.append(DroppingChain(hook=each["hook"], table=table, chain=each["name"], text=texts[table]))
         return dropping
 
-    # -- routes -------------------------------------------------------------------------------------------
 
-    async def _routes(self) -> tuple[dict[str, str], list[str]]:
-        """Return the networks that this host has routes to, except our own, and its gateways."""
-        networks, gateways = dict[str, str](), list[str]()
-        for family in ("-4", "-6"):
-            for route in await self._commands.ip_json(family, "route", "show"):
-                link = str(route.get("dev", ""))
-                if link.startswith("o8") or str(route.get("protocol")) == PROTOCOL:
-                    continue
-                gateways += filter(None, [route.get("gateway")])
-                if route["dst"] != "default":
-                    networks[route["dst"]] = link
-        return networks, gateways
+def foreign_routes(
+    routes: Iterable[Mapping[str, Any]], link_names: Collection[str]
+) -> tuple[dict[str, str], list[str]]:
+    """Return the networks that this host has routes to, except our own, and its gateways.
+
+    ``ip`` looks up the name of a route's link after it has read the route. If the link has gone meanwhile, as those of
+    ending pods do, it prints ``if`` and the link's index instead, and the route has gone with the link.
+    """
+    networks, gateways = dict[str, str](), list[str]()
+    for route in routes:
+        link = str(route.get("dev", ""))
+        has_vanished = re.fullmatch(r"if\d+", link) is not None and link not in link_names
+        if has_vanished or link.startswith("o8") or str(route.get("protocol")) == PROTOCOL:
+            continue
+        gateways += filter(None, [route.get("gateway")])
+        if route["dst"] != "default":
+            networks[route["dst"]] = link
+    return networks, gateways
 
 
 def _pod_ranges(node: NodeAddressing) -> list[str]:
