@@ -14,6 +14,7 @@ from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.fields import ApiStruct, Int64, about, always, empty
+from orchestr8.api.images.names import normalize
 from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 
@@ -35,6 +36,11 @@ class LoadedImageSpec(ApiStruct, frozen=True, kw_only=True):
         tuple[ImageBlob, ...], about("The image's parts: its OCI manifest first, its configuration, its layers.")
     ] = ()
     source: Annotated[str, about("The node that was given the parts first.")] = ""
+
+    @property
+    def normalized_names(self) -> tuple[str, ...]:
+        """Return the names as the runtime and ``names.complete`` spell them."""
+        return tuple(dict.fromkeys(map(normalize, self.names)))
 
 
 class LoadedOn(ApiStruct, frozen=True, kw_only=True):

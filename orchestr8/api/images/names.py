@@ -1,12 +1,14 @@
 """Parse and complete the names of images as Kubernetes does. Pure.
 
-``busybox`` is ``docker.io/library/busybox:latest``, whatever search list the host's registries.conf has. Of a name with
-a tag and a digest the digest counts. Source: the grammar of the distribution project's reference package.
+``busybox`` and ``docker.io/busybox`` are ``docker.io/library/busybox:latest``, whatever search list the host's
+registries.conf has. Of a name with a tag and a digest the digest counts. Source: the grammar of the distribution
+project's reference package.
 """
 
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
 import msgspec
 
@@ -56,15 +58,7 @@ def parse(text: str) -> Reference:
         name, tag = rest, ""
     elif not _TAG.fullmatch(tag):
         raise _invalid_name(text, f"{tag!r} is no tag")
-    first, slash, path = name.partition("/")
-    if not slash:
-        registry, repository = "docker.io", f"library/{name}"
-    elif "." in first or ":" in first or first == "localhost":
-        registry, repository = first, path
-    else:
-        registry, repository = "docker.io", name
-    if registry == "index.docker.io":
-        registry = "docker.io"
+    registry, repository = _split_registry(name)
     if not _DOMAIN.fullmatch(registry) or not _PATH.fullmatch(repository):
         raise _invalid_name(text, "a name has lower-case letters, digits and . _ - / only")
     if len(registry) + len(repository) >= _NAME_CHARS:
@@ -75,6 +69,24 @@ def parse(text: str) -> Reference:
 def complete(text: str) -> str:
     """Return the complete name: ``web`` becomes ``docker.io/library/web:latest``. Raises InvalidImageName."""
     return parse(text).exact
+
+
+@lru_cache(maxsize=4096)
+def normalize(name: str) -> str:
+    """Return the one spelling of a stored name, with or without a tag, by which it can be compared. Never raises.
+
+    Earlier releases stored ``docker.io/nginx:1``, which Podman knows as ``docker.io/library/nginx:1``.
+    """
+    return "/".join(_split_registry(name))
+
+
+def _split_registry(name: str) -> tuple[str, str]:
+    registry, slash, rest = name.partition("/")
+    if not slash or not ("." in registry or ":" in registry or registry == "localhost"):
+        registry, rest = "docker.io", name
+    if registry not in ("docker.io", "index.docker.io"):
+        return registry, rest
+    return "docker.io", rest if "/" in rest else f"library/{rest}"
 
 
 def _invalid_name(text: str, why: str) -> InvalidImageName:

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.api.images.names import InvalidImageName, complete
+from orchestr8.api.images.names import InvalidImageName, complete, normalize
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.failures import TIMED_OUT, Failure
@@ -105,7 +105,7 @@ def remove(cluster: Cluster, names: tuple[str, ...]) -> None:
         matching_names = {name}
         with contextlib.suppress(InvalidImageName):  # such a word can only be the name of the object
             matching_names.add(complete(name))
-        matching = [item for item in items if {item["metadata"]["name"], *item["spec"]["names"]} & matching_names]
+        matching = [item for item in items if {item["metadata"]["name"], *_stored_names(item)} & matching_names]
         if not matching:
             raise NotFound(f"no image {name} was loaded: orchestr8 image list shows those that were")
         for item in matching:
@@ -162,20 +162,28 @@ def _create_loaded_image(
     """
     name = f"image-{image.parts[0].digest.partition(':')[2][:_DIGEST_CHARS]}"
     blobs = [{"digest": part.digest, "sizeBytes": part.size_bytes} for part in image.parts]
-    spec: dict[str, Any] = {"names": list(names), "blobs": blobs, "source": source}
-    obj = {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": {"name": name}, "spec": spec}
     before = cluster.api.get(_OBJECTS)["items"]
+    # Keep a stored spelling: nodes of earlier releases would take another one for a rename and remove the image.
+    stored = {normal: spelling for item in before for normal, spelling in _stored_names(item).items()}
+    spellings = [stored.get(each, each) for each in names]
+    spec: dict[str, Any] = {"names": spellings, "blobs": blobs, "source": source}
+    obj = {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": {"name": name}, "spec": spec}
     if any(item["metadata"]["name"] == name for item in before):
-        change = {"spec": {"names": list(names), "source": source}}
+        change = {"spec": {"names": spellings, "source": source}}
         cluster.api.request("PATCH", f"{_OBJECTS}/{name}", change, content_type=MERGE)
     else:
         with contextlib.suppress(AlreadyExists):  # an earlier request created it, and its answer was lost
             cluster.api.request("POST", _OBJECTS, obj)
     for item in before:
-        if item["metadata"]["name"] != name and set(item["spec"]["names"]) & set(names):
+        if item["metadata"]["name"] != name and _stored_names(item).keys() & set(names):
             with contextlib.suppress(NotFound):
                 cluster.api.request("DELETE", f"{_OBJECTS}/{item['metadata']['name']}")
     return name, next((_node_reports(item) for item in before if item["metadata"]["name"] == name), [])
+
+
+def _stored_names(item: dict[str, Any]) -> dict[str, str]:
+    """Return the names of a loaded image, each under its normalized spelling."""
+    return {normalize(name): name for name in item["spec"]["names"]}
 
 
 def _node_reports(item: dict[str, Any]) -> list[dict[str, Any]]:

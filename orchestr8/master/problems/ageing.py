@@ -52,7 +52,8 @@ def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
         loaded_at, spec = image.metadata.creation_timestamp, image.spec
         if loaded_at is None or now - loaded_at < _UNUSED_AFTER or not spec.names:
             continue
-        if view.derived(_NAME_IMAGES, _named_images).isdisjoint((*spec.names, *(e.digest for e in spec.blobs[:1]))):
+        names = (*spec.normalized_names, *(each.digest for each in spec.blobs[:1]))
+        if view.derived(_NAME_IMAGES, _named_images).isdisjoint(names):
             size = f"{sum(blob.size_bytes for blob in spec.blobs) / 1e6:.0f} MB"
             yield Problem(
                 reason="ImageUnused",

@@ -11,7 +11,7 @@ import msgspec
 
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.images.names import InvalidImageName, complete
+from orchestr8.api.images.names import InvalidImageName, complete, normalize
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master import settings
 from orchestr8.master.problems.cluster import top_owner
@@ -29,7 +29,10 @@ def newer_images(view: View, now: dt.datetime) -> list[Problem]:
 
 
 def _of_workloads(view: View) -> list[Problem]:
-    newest = {node.metadata.name: {each.name: each for each in node.status.newest_images} for node in view.list(Node)}
+    newest = {
+        node.metadata.name: {normalize(each.name): each for each in node.status.newest_images}
+        for node in view.list(Node)
+    }
     groups: dict[str, list[Problem]] = defaultdict(list)
     for pod in view.list(Pod):
         if not pod.has_finished and (known := newest.get(pod.spec.node_name or "")):

@@ -6,6 +6,7 @@ from weakref import WeakValueDictionary, ref
 
 import msgspec
 
+from orchestr8.api.images.names import normalize
 from orchestr8.api.pods.pod import (
     Pod,
     PodSpec,
@@ -119,4 +120,4 @@ def _images(spec: PodSpec) -> set[str]:
     """Return the images of the containers and of the volumes that are images."""
     references = [container.image for container in spec.containers]
     references += [volume.image.reference for volume in spec.volumes if volume.image is not None]
-    return {image for image in references if image}
+    return {normalize(image) for image in references if image}

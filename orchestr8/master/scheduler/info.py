@@ -16,6 +16,7 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.devices.node_devices import runs_claims
+from orchestr8.api.images.names import normalize
 from orchestr8.api.pods.host_ports import HostPort
 from orchestr8.api.pods.pod import (
     NodeSelectorTerm,
@@ -274,7 +275,7 @@ def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | 
         resource_amount("ephemeral-storage", allocatable.get("ephemeral-storage", "0")),
     )
     disk_bytes = storage_bytes if VOLUMES_PATH in node.metadata.annotations else 0
-    images = {name: image.size_bytes or 0 for image in node.status.images for name in image.names}
+    images = {normalize(name): image.size_bytes or 0 for image in node.status.images for name in image.names}
     return NodeInfo(
         name=node.metadata.name or "",
         ready=ready == "True",

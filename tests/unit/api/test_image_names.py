@@ -16,6 +16,10 @@ DIGEST = f"sha256:{'a1' * 32}"
     [
         ("web", "docker.io/library/web:latest"),
         ("web:2", "docker.io/library/web:2"),
+        ("docker.io/nginx", "docker.io/library/nginx:latest"),
+        ("index.docker.io/nginx:1", "docker.io/library/nginx:1"),
+        ("docker.io/library/nginx", "docker.io/library/nginx:latest"),
+        ("quay.io/nginx", "quay.io/nginx:latest"),
         ("team/web", "docker.io/team/web:latest"),
         ("index.docker.io/team/web:1", "docker.io/team/web:1"),
         ("localhost/web:1", "localhost/web:1"),

@@ -72,6 +72,19 @@ def test_another_image_of_this_name_goes_only_when_the_new_one_is_known(cli, api
     assert changes == [("POST", OBJECTS), ("DELETE", f"{OBJECTS}/image-old")]
 
 
+def test_a_name_that_an_earlier_release_stored_without_library_is_replaced_and_removed(cli, api, file):
+    ready(api, "w1")
+    holding(api, {**loaded("w1", names=("docker.io/web:1",)), "metadata": {"name": "image-old"}})
+    for digest in (IMAGE.digest, *IMAGE.blobs):
+        api.canned[("PUT", f"{PATH}/blobs/{digest}")] = (200, {"bytes": 9, "complete": True})
+    api.canned[("POST", OBJECTS)] = (201, {})
+    api.canned[("DELETE", f"{OBJECTS}/image-old")] = (200, {})
+    cli.ok(f"image load {file} --no-wait")
+    assert [body["spec"]["names"] for how, _, body in api.requests if how == "POST"] == [["docker.io/web:1"]]
+    cli.ok("image remove docker.io/web:1")
+    assert [target for how, target, _ in api.requests if how == "DELETE"] == [f"{OBJECTS}/image-old"] * 2
+
+
 def test_the_same_image_under_other_names_is_changed_in_place(cli, api, file):
     ready(api, "w1")
     holding(api, loaded("w1"))

@@ -74,7 +74,7 @@ class ImageGarbageCollector:
             self._images.changed.set()
         settings = context.assignments().settings().spec.images
         disk = await context.runtime.images.disk()
-        loaded = {name for image in context.assignments().loaded_images() for name in image.spec.names}
+        loaded = {name for image in context.assignments().loaded_images() for name in image.spec.normalized_names}
         removable = [image for image in images if loaded.isdisjoint(image.names)]
         unused, missing_bytes = pull_records.images_to_remove(changed, removable, settings, disk, now, needed_bytes)
         for victim in unused:

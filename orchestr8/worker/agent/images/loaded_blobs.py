@@ -84,7 +84,7 @@ async def archive(image: LoadedImage, blobs: BlobStore) -> AsyncIterator[bytes]:
                 "mediaType": described.media_type or _MANIFEST,
                 "digest": manifest.digest,
                 "size": manifest.size_bytes,
-                "annotations": {_REF_NAME: image.spec.names[0]},
+                "annotations": {_REF_NAME: image.spec.normalized_names[0]},
             }
         ],
     }

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8.api.images.loaded_image import FAILED, FETCHING, LOADED, ImageBlob, LoadedImage, LoadedOn
+from orchestr8.api.images.names import normalize
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
@@ -106,29 +107,29 @@ class LoadedImages:
     async def _bring(self, image: LoadedImage) -> None:
         name, store = image.metadata.name, self._context.runtime.images
         before = self._records.get(name)
-        same = before is not None and before.names == image.spec.names
+        same = before is not None and before.names == image.spec.normalized_names
         if same and (name in self._checked or await self._is_here(image)):
             self._checked.add(name)
             return
         for blob in image.spec.blobs:
             await self._fetch(blob)
         await store.load(archive(image, self._context.host.blobs))
-        first, *others = image.spec.names
+        first, *others = image.spec.normalized_names
         for other in others:
             repository, _, tag = other.rpartition(":")
             await store.tag(first, repository, tag)
         for old in before.names if before is not None else ():
-            if old not in image.spec.names:
+            if old not in image.spec.normalized_names:
                 await store.remove(old)
         self._images.forget_all()
         digests = tuple(blob.digest for blob in image.spec.blobs)
-        self._records[name] = LoadedRecord(names=image.spec.names, digests=digests)
+        self._records[name] = LoadedRecord(names=image.spec.normalized_names, digests=digests)
         await self._save()
         self._checked.add(name)
         get_logger().info("loaded an image", image=image.spec.names)
 
     async def _is_here(self, image: LoadedImage) -> bool:
-        return all([await self._context.runtime.images.find(name) is not None for name in image.spec.names])
+        return all([await self._context.runtime.images.find(name) is not None for name in image.spec.normalized_names])
 
     async def _fetch(self, blob: ImageBlob) -> None:
         """Fetch a blob from the masters. Raises BadRequest when another one came than was asked for."""
@@ -188,7 +189,7 @@ class LoadedImages:
                 answer: Any = await self._connection().call("image.check", {"images": doubtful})
             for name in answer["gone"]:
                 record = self._records[name]
-                still = {each for image in assigned.values() for each in image.spec.names}
+                still = {each for image in assigned.values() for each in image.spec.normalized_names}
                 removed = [
                     await self._context.runtime.images.remove(each) for each in record.names if each not in still
                 ]
@@ -239,6 +240,10 @@ class LoadedImages:
 def _load(data: bytes | None) -> dict[str, LoadedRecord]:
     """Read the records. An unreadable file makes the node load its images again."""
     try:
-        return dict(msgspec.json.decode(data or b"{}", type=_Saved).images)
+        saved = msgspec.json.decode(data or b"{}", type=_Saved).images
     except (msgspec.DecodeError, msgspec.ValidationError):
         return {}
+    return {
+        name: LoadedRecord(names=tuple(dict.fromkeys(map(normalize, record.names))), digests=record.digests)
+        for name, record in saved.items()
+    }

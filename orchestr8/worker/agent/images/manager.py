@@ -142,7 +142,7 @@ class ImageManager:
         return admitted or self._is_loaded(reference)
 
     def _is_loaded(self, reference: Reference) -> bool:
-        return any(reference.exact in image.spec.names for image in self._assignments().loaded_images())
+        return any(reference.exact in image.spec.normalized_names for image in self._assignments().loaded_images())
 
     def _pull_sources(self, reference: Reference, secrets: Sequence[Secret]) -> tuple[PullSource, ...]:
         assignments = self._assignments()

@@ -87,7 +87,7 @@ def tags_to_check(assignments: Assignments) -> dict[Reference, tuple[PullSource,
     settings = assignments.settings().spec
     if not settings.images.check_for_newer:
         return {}
-    loaded = {name for image in assignments.loaded_images() for name in image.spec.names}
+    loaded = {name for image in assignments.loaded_images() for name in image.spec.normalized_names}
     tags: dict[Reference, tuple[PullSource, ...]] = {}
     for pod in assignments.pods().values():
         for container in (*pod.spec.init_containers, *pod.spec.containers):

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 
 from orchestr8.api.cluster.image_settings import ImageSettings
+from orchestr8.api.images.names import normalize
 from orchestr8.worker.runtime.image_store import DiskUse, Image
 
 TOUCH_SECONDS = 60.0
@@ -145,9 +146,26 @@ def dump(ledger: PullRecords) -> bytes:
 def load(data: bytes | None) -> PullRecords:
     """Read the records. An unreadable file forgets who pulled what: then nothing of that is ever removed."""
     try:
-        return msgspec.json.decode(data or b"{}", type=PullRecords)
+        return _with_normalized_names(msgspec.json.decode(data or b"{}", type=PullRecords))
     except (msgspec.DecodeError, msgspec.ValidationError):
         return PullRecords()
+
+
+def _with_normalized_names(records: PullRecords) -> PullRecords:
+    """Respell the names of earlier releases. Otherwise their images would never be removed, and a private image would
+    no longer be recognized as private."""
+    images = {
+        key: msgspec.structs.replace(entry, names=tuple(dict.fromkeys(map(normalize, entry.names))))
+        for key, entry in records.images.items()
+    }
+    private = {}
+    for key, entry in records.private.items():
+        pulled_with: dict[str, tuple[str, ...]] = {}
+        for repository, secrets in entry.pulled_with.items():
+            name = normalize(repository)
+            pulled_with[name] = tuple(dict.fromkeys((*pulled_with.get(name, ()), *secrets)))
+        private[key] = msgspec.structs.replace(entry, pulled_with=pulled_with)
+    return msgspec.structs.replace(records, images=images, private=private)
 
 
 def _wanted_bytes(settings: ImageSettings, disk: DiskUse) -> int:

@@ -20,7 +20,7 @@ import msgspec
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.api.config import Secret
-from orchestr8.api.images.names import Reference
+from orchestr8.api.images.names import Reference, normalize
 from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKER_CONFIG_JSON_SECRET
 from orchestr8.worker.runtime.image_store import PullCredentials, RegistryTrust
 
@@ -65,14 +65,27 @@ def pull_names(reference: Reference, registries: Sequence[RegistrySettings]) -> 
     entry = entry_for(own, registries)
     if entry is None:
         return (own,)
-    rest = own.removeprefix(entry.prefix)
+    rest = own.removeprefix(_covered_part(entry.prefix, own))
     return tuple(dict.fromkeys((*(mirror + rest for mirror in entry.mirrors), own)))
 
 
 def entry_for(name: str, registries: Sequence[RegistrySettings]) -> RegistrySettings | None:
     """Return the entry with the longest prefix that ``name`` has, at a border of its parts."""
-    fitting = [entry for entry in registries if f"{name}/".startswith(f"{entry.prefix}/")]
-    return max(fitting, key=lambda entry: len(entry.prefix), default=None)
+    fitting = [entry for entry in registries if _covered_part(entry.prefix, name)]
+    return max(fitting, key=lambda entry: len(_covered_part(entry.prefix, name)), default=None)
+
+
+def _covered_part(prefix: str, name: str) -> str:
+    """Return the start of ``name`` that the prefix stands for, or "" if it does not match.
+
+    The prefix ``docker.io/nginx`` covers both that user's images and the official image ``docker.io/library/nginx``.
+    """
+    host, slash, path = prefix.partition("/")
+    if host in ("docker.io", "index.docker.io"):
+        prefix = f"docker.io{slash}{path}"
+        if path and normalize(prefix) == name:
+            return name
+    return prefix if f"{name}/".startswith(f"{prefix}/") else ""
 
 
 def cluster_logins(
@@ -164,6 +177,8 @@ def _registry_name(key: str) -> str:
 
 
 def _matches(registry: str, name: str) -> bool:
+    if _covered_part(registry, name):
+        return True
     host, _, path = registry.partition("/")
     image_host, _, image_path = name.partition("/")
     if path and not f"{image_path}/".startswith(f"{path}/"):

@@ -198,3 +198,17 @@ async def test_a_full_disk_does_not_cost_an_image_that_was_loaded(autojump_clock
         beats = len(w.cluster.heartbeats)
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 3 * ImageSettings().minimum_age_seconds)
         assert NAME in w.runtime.images.here
+
+
+async def test_a_name_without_library_is_the_same_image_for_pods_and_renames(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        w.runtime.images.registry = {}
+        w.cluster.put(loaded(names=("docker.io/web:1",)))
+        w.cluster.put(pod(containers=(Container(name="main", image="web:1", command=("sh", "-c", "serve")),)))
+        await w.start_agent()
+        await w.cluster.until(lambda: w.cluster.ready("uid-web") and any(on.state == "Loaded" for on in nodes.told))
+        nodes.told.clear()
+        w.cluster.put(loaded(names=("docker.io/library/web:1",)))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        assert len(w.runtime.images.loaded) == 1 and "docker.io/library/web:1" in w.runtime.images.here

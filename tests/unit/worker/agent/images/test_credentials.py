@@ -35,6 +35,9 @@ def given(login: PullCredentials) -> dict[str, str]:
         ("https://registry.lab/v2/", "registry.lab/web", True),
         ("registry.lab/team", "registry.lab/team/web", True),
         ("registry.lab/team", "registry.lab/teams/web", False),
+        ("docker.io/web", "docker.io/library/web", True),
+        ("docker.io/web", "docker.io/library/other", False),
+        ("web", "docker.io/library/web", False),
         ("*.lab", "registry.lab/web", True),
         ("*.lab", "a.registry.lab/web", False),
         ("https://index.docker.io/v1/", "docker.io/library/web", True),
@@ -83,6 +86,21 @@ def test_mirrors_are_asked_in_order_and_the_registry_itself_at_last() -> None:
         "docker.io/library/web",
     )
     assert registries.pull_names(parse("else.lab/web"), [HUB]) == ("else.lab/web",)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "image", "asked"),
+    [
+        ("docker.io", "docker.io/nginx", "mirror.lab/library/nginx"),
+        ("docker.io/library", "index.docker.io/nginx", "mirror.lab/nginx"),
+        ("index.docker.io", "nginx", "mirror.lab/library/nginx"),
+        ("docker.io/nginx", "docker.io/nginx", "mirror.lab"),
+        ("docker.io/nginx", "nginx/unit", "mirror.lab/unit"),
+        ("docker.io/nginx", "redis", "docker.io/library/redis"),
+    ],
+)
+def test_every_spelling_of_docker_hub_finds_its_mirror(prefix: str, image: str, asked: str) -> None:
+    assert registries.pull_names(parse(image), [RegistrySettings(prefix=prefix, mirrors=("mirror.lab",))])[0] == asked
 
 
 def test_the_longest_prefix_counts_and_ends_at_a_border() -> None:

@@ -100,3 +100,13 @@ def test_a_private_image_is_not_had_by_its_digest_under_another_name_and_its_rec
     assert admitted == ["public"] and records.admits(both, "r.lab/private", ["own", "login"])
     assert records.after_listing([], 9.0) == records, "that listing began before the pull ended"
     assert records.after_listing([], 11.0) == PullRecords()
+
+
+def test_an_image_that_an_earlier_release_recorded_without_library_stays_private_and_removable() -> None:
+    here = image("nginx", names=("docker.io/library/nginx:1",))
+    earlier = PullRecords().with_pulled(here, "docker.io/nginx:1", (), 0.0)
+    records = pull_records.load(pull_records.dump(earlier.opened_by(here, "docker.io/nginx", ("ns/a/1",), 0.0)))
+    assert records.admits(here, "docker.io/library/nginx", ("ns/a/1",))
+    assert not records.admits(here, "docker.io/library/nginx", ())
+    (victim,), _ = pull_records.images_to_remove(records, [here], SETTINGS, FULL, OLD)
+    assert victim.names == here.names
