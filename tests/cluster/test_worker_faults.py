@@ -126,8 +126,8 @@ def taints(thing: dict[str, Any]) -> list[str]:
 
 def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(cluster: Cluster, here: Space) -> None:
     hung, other = cluster.workers
-    impatient = [{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "tolerationSeconds": 0}]
-    stays = pod("stays", nodeName=hung.name, tolerations=[{**each, "effect": "NoExecute"} for each in impatient])
+    not_ready = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}
+    stays = pod("stays", nodeName=hung.name, tolerations=[{**not_ready, "tolerationSeconds": 0}])
     probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
     stays["spec"]["containers"][0]["livenessProbe"] = probe
     here.create(deployment("web", replicas=2), service("web"), stays)
@@ -141,7 +141,8 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
             slow = until("it is tainted", lambda: node(cluster, hung.name), holds=taints, seconds=60)
             assert taints(slow) == ["NoSchedule"] and is_ready(slow)
             assert condition(slow, "RuntimeReady")["reason"] == "PodmanSlow"
-            assert "keeps its pods but gets no new ones" in cluster.cli("status", check=False).stdout
+            assert "keeps its pods but gets no new ones" in cluster.cli("status", check=False)
+            cluster.cli("logs", "stays", "-n", here.name)  # needs no call to Podman
             here.create(pod("new"))
             placed = here.pod_when("new", "runs", is_live)
             assert placed["spec"]["nodeName"] == other.name

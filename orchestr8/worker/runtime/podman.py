@@ -36,6 +36,7 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 from orchestr8.worker.runtime.client import PodmanClient, ping
+from orchestr8.worker.runtime.exec_owner import open_exec
 from orchestr8.worker.runtime.isolation import (
     ResourceLimits,
     are_limits_applied,
@@ -51,10 +52,9 @@ from orchestr8.worker.runtime.podman_repair import PodmanRepair
 from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
-from orchestr8.worker.runtime.sessions import kill_command, open_attachment, open_exec
+from orchestr8.worker.runtime.sessions import open_attachment
 
 _EVENTS_BUFFER = 1024
-_KILL_COMMAND_SECONDS = 5
 _REMOVE_TRIES = 3
 _SIGKILL_ANSWER_SECONDS = 10
 
@@ -92,6 +92,7 @@ class PodmanRuntime:
 
     def __init__(self, socket_path: str, nursery: trio.Nursery) -> None:
         self._socket_path = socket_path
+        self._nursery = nursery
         self._client = PodmanClient(socket_path)
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._report_end)
@@ -306,8 +307,11 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def logs(self, container_id: str, options: LogOptions) -> AsyncIterator[AsyncIterator[bytes]]:
-        report = await self._containers.report(container_id)
-        path = str(report["HostConfig"]["LogConfig"].get("Path") or "")
+        """Read the log's file. Podman is not asked for a known path, so that logs stay available while it is busy."""
+        path = self._containers.logs.get(container_id, "")
+        if not path or not await trio.Path(path).exists():
+            report = await self._containers.report(container_id)
+            path = str(report["HostConfig"]["LogConfig"].get("Path") or "")
         if not path:
             raise RuntimeFailed(f"container {container_id[:12]} has no log file")
         async with contextlib.aclosing(
@@ -321,14 +325,10 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def exec(self, container_id: str, spec: ExecSpec) -> AsyncIterator[ExecSession]:
-        """Run a command. Podman does not end a command whose client has left, so we kill it by its pid."""
-        async with open_exec(self._socket_path, container_id, spec) as session:
+        if container_id in self._containers.pods:
             self._containers_with_commands.add(container_id)
-            try:
-                yield session
-            finally:
-                with trio.CancelScope(shield=True), trio.move_on_after(_KILL_COMMAND_SECONDS):
-                    await kill_command(session)
+        async with open_exec(self._socket_path, container_id, spec, self._nursery) as session:
+            yield session
 
     @contextlib.asynccontextmanager
     async def attach(self, container_id: str, spec: AttachSpec) -> AsyncIterator[Attachment]:

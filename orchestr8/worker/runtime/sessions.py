@@ -37,7 +37,7 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.client import READ_BYTES, error_message, next_event, open_request, poll_pauses, request
 from orchestr8.worker.runtime.logs import follow_output
-from orchestr8.worker.runtime.processes import end_exec_monitor, process_age_seconds
+from orchestr8.worker.runtime.processes import process_age_seconds
 
 _RESIZE_TRIES = 5
 _RESIZE_PAUSE_SECONDS = 0.01
@@ -111,6 +111,16 @@ class PodmanExec(PodmanStreams):
         session = await self.inspect()
         return process_age_seconds(int(session.get("Pid") or 0)) if session.get("Running") else 0.0
 
+    async def kill(self) -> bool:
+        """Kill the command, and return whether it was still running."""
+        session = await self.inspect()
+        pid = int(session.get("Pid") or 0)
+        if not session.get("Running") or pid <= 0:
+            return False
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+        return True
+
     async def inspect(self) -> dict[str, Any]:
         status, data = await request(self._socket_path, "GET", f"/exec/{self.id}/json")
         if status == 404:
@@ -120,12 +130,8 @@ class PodmanExec(PodmanStreams):
         return msgspec.json.decode(data, type=dict[str, Any])
 
 
-@contextlib.asynccontextmanager
-async def open_exec(socket_path: str, container_id: str, spec: ExecSpec) -> AsyncIterator[PodmanExec]:
-    """Start the command.
-
-    Raise ContainerNotFound, or RuntimeFailed if the container does not run or has no such command.
-    """
+async def create_exec(socket_path: str, container_id: str, spec: ExecSpec) -> str:
+    """Create a session and return its id. Raise ContainerNotFound, or RuntimeFailed if the container does not run."""
     body = {
         "AttachStdin": spec.stdin,
         "AttachStdout": True,
@@ -139,8 +145,13 @@ async def open_exec(socket_path: str, container_id: str, spec: ExecSpec) -> Asyn
         raise ContainerNotFound(error_message(data))
     if status >= 400:
         raise RuntimeFailed(error_message(data))
-    session_id = str(msgspec.json.decode(data, type=dict[str, Any])["Id"])
-    start = {"Detach": False, "Tty": spec.tty}
+    return str(msgspec.json.decode(data, type=dict[str, Any])["Id"])
+
+
+@contextlib.asynccontextmanager
+async def start_exec(socket_path: str, session_id: str, tty: bool) -> AsyncIterator[PodmanExec]:
+    """Start the session's command. This must not be cancelled halfway: see exec_owner.py."""
+    start = {"Detach": False, "Tty": tty}
     async with open_request(socket_path, "POST", f"/exec/{session_id}/start", {}, start, upgrade=True) as (
         connection,
         stream,
@@ -150,19 +161,7 @@ async def open_exec(socket_path: str, container_id: str, spec: ExecSpec) -> Asyn
             rest = await next_event(connection, stream)
             raise RuntimeFailed(error_message(bytes(rest.data) if isinstance(rest, h11.Data) else b"exec failed"))
         early, _ = connection.trailing_data
-        yield PodmanExec(socket_path, session_id, stream, early, spec.tty)
-
-
-async def kill_command(session: PodmanExec) -> None:
-    """Kill the command if it still runs, and end its monitor. Podman does not end a command whose client has left."""
-    with contextlib.suppress(ContainerNotFound, RuntimeFailed, RuntimeUnavailable):
-        command = await session.inspect()
-        pid = int(command.get("Pid") or 0)
-        if command.get("Running") and pid > 0:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-            await session.exit_code()
-    await trio.to_thread.run_sync(end_exec_monitor, session.id)
+        yield PodmanExec(socket_path, session_id, stream, early, tty)
 
 
 @contextlib.asynccontextmanager

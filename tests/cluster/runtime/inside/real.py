@@ -17,6 +17,7 @@ import trio
 import trio.testing
 
 from orchestr8 import limits
+from orchestr8.api.images.names import complete, normalize
 from orchestr8.worker.runtime.base import (
     EXIT_CODE_UNKNOWN,
     ContainerPhase,
@@ -32,6 +33,7 @@ from orchestr8.worker.runtime.image_store import ImagePullFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from orchestr8.worker.runtime.processes import CGROUP_ROOT, is_conmon
+from tests.unit.worker.runtime.test_images_contract import archive, pieces
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"
@@ -275,6 +277,23 @@ async def test_leaving_an_exec_early_kills_its_command() -> None:
         assert output.stdout == ""
 
 
+async def test_an_exec_that_is_cancelled_at_any_moment_leaves_no_command_and_no_zombie() -> None:
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, FOREVER)
+        before, seconds, late_cancellations = conmons(), 0.002, 0
+        while late_cancellations < 2:
+            with trio.move_on_after(seconds):
+                async with runtime.exec(state.id, ExecSpec(command=("yes", "4343"))):
+                    late_cancellations += 1
+                    await trio.sleep_forever()
+            seconds *= 1.3
+        with trio.move_on_after(20):
+            while conmons() - before:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+        assert [Path(f"/proc/{pid}/stat").read_text().split()[2] for pid in conmons() - before] == []
+        assert subprocess.run(["pgrep", "-f", "^yes 4343"], capture_output=True, check=False).stdout == b""
+
+
 async def test_a_terminal_has_the_size_that_was_asked_for() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
@@ -299,8 +318,8 @@ async def test_files_of_the_host_appear_where_they_are_mounted(tmp_path: Path) -
         script = "cat /etc/hosts; hostname; touch /data/x || exit 4"
         state = await ended(runtime, (await started(runtime, sandbox, script, mounts=mounts)).id)
         assert state.exit_code == 4
-        async with runtime.logs(state.id, LogOptions()) as pieces:
-            text = b"".join([piece async for piece in pieces])
+        async with runtime.logs(state.id, LogOptions()) as log:
+            text = b"".join([piece async for piece in log])
         assert text.startswith(b"10.0.0.7 here\nweb\n")
 
 
@@ -311,6 +330,15 @@ async def test_a_flood_of_logs_stays_within_its_bound() -> None:
         report = await runtime._containers.report(state.id)
         size = Path(report["HostConfig"]["LogConfig"]["Path"]).stat().st_size
         assert 0 < size < 11 * MIB
+
+
+async def test_podman_spells_the_names_of_docker_hub_as_we_do() -> None:
+    async with open_podman(SOCKET) as runtime:
+        for name in ("docker.io/short:1", "index.docker.io/short:2", "index.docker.io/team/short:3"):
+            await runtime.images.load(pieces(archive(name)))
+            image = await runtime.images.find(complete(name))
+            assert image is not None and normalize(name) in image.names
+            assert await runtime.images.remove(complete(name))
 
 
 async def test_an_image_is_pulled_from_a_registry_and_a_missing_one_is_told() -> None:
