@@ -2,6 +2,7 @@
 #   make demo        a cluster of three masters and two workers on this host, shown step by step, then taken down
 #   make demo KEEP=1 the same, left up; make demo-down takes it down
 #   make test        every test;  make check  ruff, mypy, import-linter, dead names;  make bench  figures as JSON
+#   make test-vm     the tests that need a real kernel, in virtual machines (ONLY=PART,...: see docs/testing.md)
 #   make bench-node  what one node does and costs; make bench-api  requests and watches of the HTTPS API;
 #   make bench-store the replicated store beside etcd (QUICK=1: one short round; ONLY=PART,...: some parts)
 #   make bench-release  the start of a command from the one file, beside that from a virtual environment
@@ -21,9 +22,11 @@ PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
                  openssh-client
+VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdebstrap debian-archive-keyring e2fsprogs \
+               openssh-client iproute2 busybox-static curl zstd
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -33,6 +36,10 @@ demo-down: venv
 
 test: venv packages test-packages
 	@.ci/tests
+
+test-vm: venv
+	@.ci/packages $(VM_PACKAGES)
+	$(BIN)/python -m tests.vm $(ONLY)
 
 check: venv
 	$(BIN)/ruff check .

@@ -16,6 +16,8 @@ from hypothesis import HealthCheck, settings
 from tests.go import QUICK_START
 from tests.kubernetes.server import Server
 
+collect_ignore = ["vm"]  # these run only when they are named: make test-vm
+
 settings.register_profile(
     "orchestr8",
     deadline=None,

@@ -17,6 +17,7 @@ from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
 
 _FOLDER = SOURCE / ".tmp" / "dist"
+_OWN = own_architecture()
 CACHE = Cache(_FOLDER / "downloads", _FOLDER / "results")
 KEY_FILE = _FOLDER / "key-of-tests.pem"
 FAILURE = "this version cannot start on this host"
@@ -29,13 +30,13 @@ esac
 
 
 @cache
-def built() -> Path:
+def built(architecture: str = _OWN) -> Path:
     """Return the file of this source tree, named orchestr8."""
-    return variant(version())
+    return variant(_built(architecture)[1], architecture=architecture)
 
 
 def version() -> str:
-    return _built()[1]
+    return _built(_OWN)[1]
 
 
 def later(steps: int = 1) -> str:
@@ -54,12 +55,13 @@ def variant(
     other_key: bool = False,
     upgrades_from: str | None = None,
     failing_hosts: Sequence[str] = (),
+    architecture: str = _OWN,
 ) -> Path:
     """Return the same code as another release, by default of the version ``later()``.
 
     On ``failing_hosts`` (names, or "*" for all) its daemons end with 1 instead of starting; its other verbs work.
     """
-    parts, _, commit = _built()
+    parts, _, commit = _built(architecture)
     version = version or later()
     signer = SigningKey.generate() if other_key else key()
     naming = one_file.naming_files(version, commit, signer)
@@ -75,9 +77,9 @@ def variant(
 
 
 @cache
-def _built() -> tuple[one_file.Parts, str, str]:
+def _built(architecture: str) -> tuple[one_file.Parts, str, str]:
     wheel = one_file.build_wheel(_new_folder())
-    return one_file.build_parts(CACHE, wheel, own_architecture()), *one_file.version_of(wheel)
+    return one_file.build_parts(CACHE, wheel, architecture), *one_file.version_of(wheel)
 
 
 def _new_folder() -> Path:

@@ -1,0 +1,120 @@
+"""Disk images of Debian with their own kernel, similar to Debian's cloud images.
+
+Only the build uses the network. Images are cached in .tmp/roots and never modified: each VM writes to an overlay.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import platform
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from distribution.downloads import DEBIAN_ARCHITECTURES, debian_sources
+from distribution.workshop import run
+from orchestr8.doctor.model import PACKAGES
+from tests.install import debian
+
+_SYSTEM = (
+    *("systemd-sysv", "udev", "dbus", "libpam-systemd", "systemd-resolved", "apparmor", "openssh-server", "sudo"),
+    *("kmod", "procps", "e2fsprogs", "mount", "curl", "ca-certificates"),
+)
+# The manual asks the user to install these for Ingress and for NFS volumes.
+_OPTIONAL = ("haproxy", "nfs-common", "nfs-kernel-server")
+_MASKED = (
+    *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
+    *("e2scrub_reap.service", "ldconfig.service", "getty.target", "systemd-hwdb-update.service"),
+    "systemd-journal-catalog-update.service",
+)
+# The first boot compiles every AppArmor profile, which takes minutes under emulation. Only those that affect
+# containers are kept. apt can install one package, from a local directory, so that the installer has work to do.
+_FINISH = f"""\
+chroot "$1" sh -ec 'mkdir -p /srv/packages; cd /srv/packages
+  apt-get -o APT::Sandbox::User=root download -qq {debian.SPARE_PACKAGE} libnetfilter-conntrack3
+  for file in *.deb; do dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
+    echo "SHA256: $(sha256sum $file | cut -c1-64)"; echo; done > Packages
+  find /etc/apparmor.d -maxdepth 1 -type f ! -name crun ! -name runc ! -name podman ! -name "*userns" -delete
+  systemctl -q enable systemd-networkd systemd-resolved
+  systemctl -q disable haproxy nfs-server rpcbind rpcbind.socket nfs-client.target
+  systemctl -q mask {" ".join(_MASKED)}'
+"""
+_FILES = {
+    "etc/apt/sources.list": "deb [trusted=yes] file:/srv/packages ./\n",
+    "etc/fstab": "/dev/nvme0n1 / ext4 rw,errors=remount-ro 0 0\n",
+    "etc/hosts": "127.0.0.1 localhost\n",
+    "etc/machine-id": "",
+    # The last byte of the MAC address selects the IP address. The gateway leads nowhere.
+    **{
+        f"etc/systemd/network/10-vm{number}.network": (
+            f"[Match]\nMACAddress=52:54:00:00:00:0{number}\n"
+            f"[Network]\nAddress=192.0.2.1{number}/24\nGateway=192.0.2.1\nIPv6AcceptRA=no\nLinkLocalAddressing=no\n"
+        )
+        for number in (1, 2)
+    },
+}
+
+
+@dataclass(frozen=True)
+class Image:
+    """A built image. Its directory holds ``disk``, ``kernel``, and root's ssh ``key``."""
+
+    directory: Path
+    architecture: str
+
+
+def build(release: str, architecture: str) -> Image:
+    """Return the image, and build it first unless it is cached."""
+    kernel = f"linux-image-cloud-{DEBIAN_ARCHITECTURES[architecture]}"
+    packages = sorted({*_SYSTEM, *PACKAGES["worker"], *_OPTIONAL, kernel} - {debian.SPARE_PACKAGE})
+    sources = debian_sources(release)
+    recipe = [*packages, *sources, _FINISH, repr(_FILES)]
+
+    def create(directory: Path) -> None:
+        directory.mkdir()
+        root = directory / "root"
+        options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", "--skip=check/qemu"]
+        options += [f"--architectures={DEBIAN_ARCHITECTURES[architecture]}", f"--include={','.join(packages)}"]
+        # mmdebstrap ignores this machine's apt settings, and a mirror that is a snapshot needs this one.
+        options += [f"--aptopt={line}" for line in run("apt-config", "dump", "Acquire::Check-Valid-Until").splitlines()]
+        with _foreign_programs(architecture):
+            # The cloud kernel has NVMe and ext4 built in, so it needs no initramfs.
+            command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, root, *sources]
+            run(*command, environment={"INITRD": "No"})
+        _pack(root, directory)
+
+    return Image(debian.kept(f"vm.{release}.{architecture}", recipe, create), architecture)
+
+
+def _pack(root: Path, directory: Path) -> None:
+    for name, text in _FILES.items():
+        (root / name).write_text(text)
+    (root / "etc/hostname").unlink(missing_ok=True)  # the kernel's command line names the host
+    (root / "etc/resolv.conf").unlink(missing_ok=True)
+    (root / "etc/resolv.conf").symlink_to("../run/systemd/resolve/stub-resolv.conf")
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key")
+    (root / "root/.ssh").mkdir(mode=0o700, exist_ok=True)
+    shutil.copy(directory / "key.pub", root / "root/.ssh/authorized_keys")
+    shutil.copy(max(root.glob("boot/vmlinuz-*")), directory / "kernel")
+    run("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-d", root, directory / "disk", "12G")
+    shutil.rmtree(root)
+
+
+@contextlib.contextmanager
+def _foreign_programs(architecture: str) -> Iterator[None]:
+    """Let the kernel run programs of this architecture through qemu, which packages' install scripts need."""
+    if architecture == platform.machine():
+        yield
+        return
+    rule = Path(f"/usr/lib/binfmt.d/qemu-{architecture}.conf").read_text().splitlines()[-1]
+    name = f"orchestr8-test-{os.getpid()}"
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as cleanup:
+        run("mount", "-t", "binfmt_misc", "binfmt_misc", directory)
+        cleanup.callback(subprocess.run, ["umount", directory], check=True)
+        Path(directory, "register").write_text(rule.replace(f"qemu-{architecture}", name, 1))
+        cleanup.callback(Path(directory, name).write_text, "-1")
+        yield

@@ -1,0 +1,42 @@
+"""The main job on a stock Debian 13: install, deploy the example, change its Ingress three times, and reboot."""
+
+from __future__ import annotations
+
+from tests.install import readme
+from tests.vm.cluster import Cluster, Object
+from tests.vm.ingress import HOSTS, REQUESTS, assert_serves_only, ingress, ingress_enabled, proxy_restarts
+from tests.vm.qemu import until
+
+PAGE = "Hello from pod web-"
+
+
+def test_the_first_command_installs_packages_and_reports_that_it_unpacks(cluster: Cluster) -> None:
+    assert cluster.install_output.startswith("unpacking orchestr8 ")
+    assert "installing Debian packages: conntrack\n" in cluster.install_output
+    assert cluster.vm.run("systemctl show --value -p NRestarts orchestr8-master orchestr8-worker").split() == ["0", "0"]
+
+
+def test_the_example_answers_through_three_ingress_changes_and_a_reboot(cluster: Cluster) -> None:
+    _, example, *_ = readme.blocks("One host")
+    *_, answer = [cluster.vm.run(line) for line in example]
+    assert answer.startswith(PAGE)
+    uids = {pod["metadata"]["uid"] for pod in cluster.ready_pods("web", 3)}
+
+    with ingress_enabled(cluster):
+        for host in HOSTS:
+            cluster.apply(ingress(host))
+            assert_serves_only(cluster, host, PAGE)
+        assert proxy_restarts(cluster) == [0]
+        assert cluster.problems() == []
+
+        cluster.vm.reboot()
+        cluster.wait_until_started()
+        until("the pods have restarted", lambda: all(map(has_restarted, cluster.ready_pods("web", 3))))
+        assert {pod["metadata"]["uid"] for pod in cluster.ready_pods("web", 3)} == uids
+        assert_serves_only(cluster, HOSTS[-1], PAGE)
+        assert [cluster.get(30080)[0] for _ in range(REQUESTS)] == [200] * REQUESTS
+        assert cluster.problems() == []
+
+
+def has_restarted(pod: Object) -> bool:
+    return bool(pod["status"]["containerStatuses"][0]["restartCount"])

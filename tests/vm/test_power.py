@@ -1,0 +1,64 @@
+"""An orderly shutdown, and power cuts while Podman 5 starts pods."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.manifests import deployment, pod, service
+from tests.vm.cluster import Cluster, Object, container, web_container
+from tests.vm.qemu import until
+
+REPLICAS = 4
+
+
+def recording_pod(name: str, **spec: str) -> Object:
+    """Return a pod that appends to a file on the host when it begins and when it finishes stopping."""
+    on_stop = f"echo {name} stopping >>/host/order; sleep 3; echo {name} stopped >>/host/order; exit 0"
+    main = container(
+        f"trap '{on_stop}' TERM; echo started; sleep 9999 & wait", volumeMounts=[{"name": "host", "mountPath": "/host"}]
+    )
+    volumes = [{"name": "host", "hostPath": {"path": "/srv/shutdown", "type": "DirectoryOrCreate"}}]
+    return pod(name, main, volumes=volumes, terminationGracePeriodSeconds=30, **spec)
+
+
+def test_a_shutdown_stops_ordinary_pods_before_critical_ones(cluster: Cluster) -> None:
+    names = ("ordinary", "critical")
+    cluster.apply(recording_pod("ordinary"), recording_pod("critical", priorityClassName="system-node-critical"))
+    for name in names:
+        cluster.pod_when(name)
+        until(f"{name} handles SIGTERM", lambda name=name: cluster.kubectl("logs", name) == "started")
+    cluster.vm.reboot()
+    assert cluster.vm.run("cat /srv/shutdown/order").splitlines() == [
+        f"{name} {step}" for name in names for step in ("stopping", "stopped")
+    ]
+    cluster.wait_until_started()
+    for name in names:
+        cluster.pod_when(name, lambda item: item["status"]["containerStatuses"][0]["restartCount"] == 1)
+
+
+# One container in Podman's storage: the first sandbox is being created. Five: the first application container is.
+@pytest.mark.parametrize("stored_containers", [1, REPLICAS + 1])
+def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Cluster, stored_containers: int) -> None:
+    vm = cluster.vm
+    count = "$(ls -d /var/lib/containers/storage/overlay-containers/*/ 2>/dev/null | wc -l)"
+    until("Podman has no containers", lambda: vm.run(f"echo {count}") == "0")
+    node_port = service("cut", {"port": 80, "targetPort": 8080, "nodePort": 30081}, type="NodePort")
+    cluster.apply(node_port, deployment("cut", replicas=REPLICAS, containers=[web_container()]))
+    # The sync makes Podman's half-finished work reach the disk. Without it, the cut would simply undo the work.
+    vm.run(f"while [ {count} -lt {stored_containers} ]; do sleep 0.05; done; pkill -STOP -x podman; sync")
+    running = int(vm.run("pgrep -xc httpd || true"))
+    vm.power_off()
+    vm.power_on()
+    assert running < REPLICAS, "the cut came too late to test anything"
+
+    cluster.wait_until_started()
+    names = {each["metadata"]["name"] for each in cluster.ready_pods("cut", REPLICAS)}
+    answered: set[str] = set()
+
+    def all_have_answered() -> bool:
+        answered.update(cluster.get(30081, "/cgi-bin/who")[1].split()[:1])
+        return answered == names
+
+    until("every pod has answered through the Service", all_have_answered)
+    cluster.delete_workloads()
+    until("Podman has nothing left", lambda: vm.run("podman ps -aq --external; podman pod ls -q") == "")
