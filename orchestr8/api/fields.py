@@ -76,6 +76,9 @@ class ApiStruct(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, g
     """Serve as base of every API object and of its parts. Instances are frozen and never form cycles, so gc is off."""
 
 
+Noun = ApiStruct  # its name in version 0.1.0, which programs import
+
+
 def about(
     description: str,
     *,

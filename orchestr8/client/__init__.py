@@ -51,6 +51,7 @@ def __getattr__(name: str) -> Any:
 
         for cls in (Object, *(kind.cls for kind in kinds.KINDS)):  # its module has the classes of its fields, too
             candidate = getattr(sys.modules[cls.__module__], name, None)
-            if isinstance(candidate, type) and issubclass(candidate, ApiStruct):
+            # The last test skips former names: ResourceClaim is the kind here, not the alias in the pod's module.
+            if isinstance(candidate, type) and issubclass(candidate, ApiStruct) and candidate.__name__ == name:
                 return candidate
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -117,6 +117,9 @@ class ContainerResourceClaim(ApiStruct, frozen=True, kw_only=True):
     request: Annotated[str | None, about("Which request of the claim.")] = None
 
 
+ResourceClaim = ContainerResourceClaim  # its name in version 0.1.0, which programs import
+
+
 class ResourceRequirements(ApiStruct, frozen=True, kw_only=True):
     """ResourceRequirements sets how much of each resource is reserved and how much may be used."""
 

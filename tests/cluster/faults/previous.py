@@ -19,11 +19,16 @@ LIBRARIES = ("cryptography==50.0.2", "cel-expr-python==0.1.4")
 ARCHIVE = Path(__file__).with_name("previous.tar.xz")
 
 
-def unpacked(folder: Path) -> list[str]:
-    """Unpack the source into ``folder``, and return the command line that stands for its `orchestr8`."""
+def extract_source(directory: Path) -> None:
+    """Extract the source alone, which is enough to import its object classes and its validation."""
     with tarfile.open(ARCHIVE) as archive:
         archive.extraction_filter = lambda member, _: member  # Python 3.11.2 has no argument for it
-        archive.extractall(folder)
+        archive.extractall(directory)
+
+
+def unpacked(folder: Path) -> list[str]:
+    """Unpack the source into ``folder``, and return the command line that stands for its `orchestr8`."""
+    extract_source(folder)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     subprocess.run([*pip, f"--target={folder}", *LIBRARIES], check=True)
     program = ["env", f"PYTHONPATH={folder}", sys.executable]

@@ -1,0 +1,5 @@
+"""Re-export classes that have moved, for programs that import them from here as in version 0.1.0."""
+
+from orchestr8.api.admission.webhooks import MatchCondition, RuleWithOperations
+
+__all__ = ["MatchCondition", "RuleWithOperations"]
