@@ -1,20 +1,29 @@
 """Validate objects: every broken rule is one Cause that names the field as the user wrote it.
 
 Objects must have their defaults. Each kind has its rules in its own file; they follow the Kubernetes API reference.
+Updates are ratcheted (ratcheting.py): only the fields that change must satisfy the current rules.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
 from orchestr8.api import kinds
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.definition_rules import check_group
+from orchestr8.api.defaults import apply_defaults
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.meta import Object
 from orchestr8.api.metadata_rules import check_metadata, check_metadata_update
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.pod_rules import check_pod_spec
-from orchestr8.api.pods.resize import check_added, check_resize
+from orchestr8.api.pods.pod_rules import check_pod
+from orchestr8.api.pods.resize import check_added, check_ephemeral, check_resize
+from orchestr8.api.ratcheting import new_errors
+from orchestr8.api.workloads.stored_templates import keep_stored_templates
 from orchestr8.errors import Cause
+
+T = TypeVar("T", bound=Object)
 
 
 def validate_create(obj: Object) -> tuple[Cause, ...]:
@@ -28,29 +37,74 @@ def validate_create(obj: Object) -> tuple[Cause, ...]:
 
 
 def validate_update(old: Object, new: Object) -> tuple[Cause, ...]:
-    """Return a cause for every rule that ``new`` breaks, on its own or as the successor of ``old``."""
+    """Return a cause for every rule that ``new`` breaks, in a changed field or as the successor of ``old``."""
     errors = FieldErrors()
     check_metadata_update(errors, old, new)
-    _check(errors, new)
+    errors.include(_check_changed_fields(_check, old, new))
     kind = kinds.find_by_class(type(new))
-    if kind is not None and kind.validate_update is not None:
-        kind.validate_update(errors, old, new)
-    return errors.causes
+    if kind is None or kind.validate_update is None:
+        return errors.causes
+    return _check_transition(kind.validate_update, old, new, errors.causes)
+
+
+def validate_mutation(original: Object, mutated: Object) -> tuple[Cause, ...]:
+    """Return the errors that webhooks and policies have added to an object that a controller creates."""
+    return new_errors(validate_create, mutated, _equivalents(original))
 
 
 def validate_ephemeral_containers(old: Pod, new: Pod) -> tuple[Cause, ...]:
     """Return a cause for every rule that the ephemeral containers of ``new`` break, given those of ``old``."""
-    errors = FieldErrors()
-    check_added(errors, old, new)
-    return errors.causes
+    causes = _check_changed_fields(lambda errors, pod: check_ephemeral(errors, pod.spec), old, new)
+    return (*_check_transition(check_added, old, new), *causes)
 
 
 def validate_resize(old: Pod, new: Pod) -> tuple[Cause, ...]:
     """Return a cause for every rule that the resources of ``new`` break, given those of ``old``."""
-    errors = FieldErrors()
-    check_resize(errors, old, new)
-    check_pod_spec(errors, new.spec, "spec")
-    return errors.causes
+    return (*_check_transition(check_resize, old, new), *_check_changed_fields(check_pod, old, new))
+
+
+def with_current_defaults(stored: T) -> T:
+    """Return a stored object as an update without changes would store it. An earlier release set other defaults."""
+    updated: T = keep_stored_templates(stored, apply_defaults(stored))
+    return updated
+
+
+def _equivalents(stored: T) -> Iterator[T]:
+    """Yield the forms of a stored object that differ only in defaults. Such a difference is not a client's change."""
+    yield stored
+    defaulted = apply_defaults(stored)
+    if defaulted != stored:
+        yield defaulted
+        yield keep_stored_templates(stored, defaulted)
+
+
+def _check_changed_fields(rule: Callable[[FieldErrors, T], None], old: T, new: T) -> tuple[Cause, ...]:
+    def find_errors(obj: T) -> tuple[Cause, ...]:
+        errors = FieldErrors()
+        rule(errors, obj)
+        return errors.causes
+
+    return new_errors(find_errors, new, _equivalents(old))
+
+
+def _check_transition(
+    rule: Callable[[FieldErrors, T, T], None], old: T, new: T, known: tuple[Cause, ...] = ()
+) -> tuple[Cause, ...]:
+    """Return ``known`` and the errors of a rule for changes, such as "field is immutable".
+
+    A field counts as changed only if it differs from the stored object both with and without the current defaults.
+    """
+    causes: tuple[Cause, ...] = ()
+    for before in _equivalents(old):
+        errors = FieldErrors()
+        errors.include(known)  # some rules skip objects that have other errors
+        rule(errors, before, new)
+        found = errors.causes[len(known) :]
+        fields = {cause.field for cause in found}
+        causes = tuple(cause for cause in causes if cause.field in fields) if causes else found
+        if not causes:
+            break
+    return (*known, *causes)
 
 
 def _check(errors: FieldErrors, obj: Object) -> None:

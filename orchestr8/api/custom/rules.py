@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from orchestr8.api import syntax
@@ -25,6 +25,7 @@ from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.custom.values import NEW, Checker, same
 from orchestr8.api.field_errors import FieldErrors
 from orchestr8.api.metadata_rules import check_metadata, check_metadata_update
+from orchestr8.api.ratcheting import new_errors
 from orchestr8.errors import BadRequest, Cause
 
 VARIABLES = ("oldSelf", "self")
@@ -190,13 +191,19 @@ def validate_custom(kind: CustomKind, old: CustomObject | None, new: CustomObjec
     errors = FieldErrors()
     if old is not None:
         check_metadata_update(errors, old, new)
-    check_metadata(errors, new.metadata, "metadata", namespaced=kind.namespaced, name_syntax=syntax.subdomain)
+    errors.include(new_errors(partial(_metadata_errors, kind), new, () if old is None else (old,)))
     value, before = to_json_value(new), to_json_value(old) if old is not None else NEW
     Checker(errors, engine.matches).check(kind.schema, value, "", before, root=True)
     where = _rules_of_kind(kind)
     if errors.causes or where is None:
         return errors.causes
     return check_rules(where, value, before, pause).causes
+
+
+def _metadata_errors(kind: CustomKind, obj: CustomObject) -> tuple[Cause, ...]:
+    errors = FieldErrors()
+    check_metadata(errors, obj.metadata, "metadata", namespaced=kind.namespaced, name_syntax=syntax.subdomain)
+    return errors.causes
 
 
 @lru_cache(_KINDS_KEPT)

@@ -204,7 +204,7 @@ def check_pod_update(errors: FieldErrors, old: Pod, new: Pod) -> None:
     if old.spec.scheduling_gates:
         check_narrowed_nodes(errors, old.spec, new.spec)
         fixed = with_nodes_of(old.spec, fixed)
-    if fixed != old.spec and fixed != default_pod(old).spec:  # an earlier version has stored fewer defaults
+    if fixed != old.spec:
         errors.forbidden("spec", f"pod updates may not change fields other than {_MUTABLE}")
 
 

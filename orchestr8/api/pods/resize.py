@@ -113,14 +113,13 @@ _EPHEMERAL = "spec.ephemeralContainers"
 
 
 def check_added(errors: FieldErrors, old: Pod, new: Pod) -> None:
-    """Check the pod that a PUT or PATCH of /ephemeralcontainers results in."""
+    """Check that a PUT or PATCH of /ephemeralcontainers only adds containers."""
     after = {container.name: container for container in new.spec.ephemeral_containers}
     for container in old.spec.ephemeral_containers:
         if container.name not in after:
             errors.forbidden(_EPHEMERAL, f"existing ephemeral containers {container.name!r} may not be removed")
         elif after[container.name] != container:
             errors.forbidden(_EPHEMERAL, f"existing ephemeral containers {container.name!r} may not be changed")
-    check_ephemeral(errors, new.spec)
 
 
 def check_ephemeral(errors: FieldErrors, spec: PodSpec) -> None:

@@ -63,7 +63,14 @@ class OtherServices:
             place
         )
 
-    def is_own(self, address: str) -> bool:
+    def is_unchanged(self, port: tuple[int, str]) -> bool:
+        """Return whether an update keeps a stored node port, which stays allowed even if the range has shrunk.
+
+        The controller (``only_older``) still reports such a port.
+        """
+        return not self._only_older and self.is_own(port)
+
+    def is_own(self, address: str | tuple[int, str]) -> bool:
         """Answer whether this Service is stored with the address: it keeps that, whatever becomes of its range."""
         return any(each.metadata.uid == self._service.metadata.uid for each in self.view.services_holding(address))
 
@@ -168,10 +175,11 @@ def _health_check_port(service: Service, own: set[int], others: OtherServices, r
 
 def _check_port(field: str, port: ServicePort, others: OtherServices, ranges: ServiceRanges) -> None:
     number = port.node_port or 0
-    if not ranges.first_port <= number <= ranges.last_port:
+    place = (number, port.protocol or "TCP")
+    if not ranges.first_port <= number <= ranges.last_port and not others.is_unchanged(place):
         valid = f"The range of valid ports is {ranges.first_port}-{ranges.last_port}"
         raise invalid(field, f"Invalid value: {number}: provided port is not in the valid range. {valid}")
-    if others.keep((number, port.protocol or "TCP")):
+    if others.keep(place):
         raise invalid(field, f"Invalid value: {number}: provided port is already allocated")
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from orchestr8.api import codec, kinds
 from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.validation import validate_create, validate_update
 from tests.unit.api.invalid_fields import BROKEN, C
 from tests.unit.api.valid_objects import (
@@ -29,6 +30,19 @@ def test_a_good_object_passes(kind: str) -> None:
 def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, field: str, message: str) -> None:
     causes = validate_create(changed(kind, path, value))
     assert any(cause.field == field and message in cause.message for cause in causes), causes
+
+
+@pytest.mark.parametrize(("kind", "path", "value", "field", "message"), BROKEN)
+def test_an_update_is_refused_for_a_broken_rule_only_if_it_changes_the_field(
+    kind: str, path: str, value: Any, field: str, message: str
+) -> None:
+    stored = changed(kind, path, value)
+    assert validate_update(stored, with_metadata(stored, labels={**stored.metadata.labels, "added": "yes"})) == ()
+    causes = validate_update(good(kind), stored)
+    if message == "cannot be set on create":  # an update is refused by another rule
+        assert causes
+    else:
+        assert any(cause.field == field and message in cause.message for cause in causes), causes
 
 
 def test_a_pod_with_users_of_its_own_shares_no_namespace_of_its_node() -> None:

@@ -55,12 +55,15 @@ class AdmissionChain(msgspec.Struct, frozen=True):
     async def create_controller_pod(self, pod: Pod, view: View) -> Pod:
         """Return a pod of one of the cluster's controllers as webhooks and policies change it.
 
-        Raises HttpError and Invalid.
+        Only their changes are validated, because the pod's template may predate the current rules. Raises HttpError and
+        Invalid.
         """
         if view.derived(_MUTATORS, _may_mutate):
             changed, _ = await self._mutate(self._review("CREATE", None, pod, view), view)
-            pod = with_metadata(changed, name=pod.metadata.name, uid=pod.metadata.uid, namespace=pod.metadata.namespace)
-            raise_invalid(self.target, pod.metadata.name, validation.validate_create(pod))
+            meta = pod.metadata
+            changed = with_metadata(changed, name=meta.name, uid=meta.uid, namespace=meta.namespace)
+            raise_invalid(self.target, meta.name, validation.validate_mutation(pod, changed))
+            pod = changed
         await self.validate("CREATE", None, pod, view)
         return pod
 

@@ -9,6 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from orchestr8.api.pods.pod import Pod, PodSpec
+from orchestr8.api.validation import with_current_defaults
 from orchestr8.master import settings
 from orchestr8.master.apiserver.messages import Identity
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -62,7 +63,12 @@ class AdmissionRequest(msgspec.Struct, frozen=True):
         """Return whether the write changes the spec: a stored spec has been checked when it was written."""
         if self.new is None:
             return False
-        return self.old is None or getattr(self.new, "spec", None) != getattr(self.old, "spec", None)
+        if self.old is None:
+            return True
+        spec = getattr(self.new, "spec", None)
+        return spec != getattr(self.old, "spec", None) and spec != getattr(
+            with_current_defaults(self.old), "spec", None
+        )
 
     @property
     def pod_spec(self) -> PodSpec | None:

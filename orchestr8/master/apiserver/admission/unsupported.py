@@ -7,8 +7,15 @@ the API's refusal, and would run a pod without its isolation or give an empty fo
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+import msgspec
+
 from orchestr8.api import kinds
+from orchestr8.api.defaults import apply_defaults
+from orchestr8.api.meta import Object
 from orchestr8.api.misread_values import find_misread
+from orchestr8.api.ratcheting import new_errors
 from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.errors import Cause
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
@@ -25,14 +32,24 @@ _CLAIMS_TOO_EARLY = Cause(
 
 def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
     """Return a warning for each such field of a new or changed spec. Raises Invalid."""
-    if (misread := find_misread(request.new)) and has_previous_version(request.view):
-        before = find_misread(request.old)  # what is stored must not keep a finalizer from being removed
-        raise_invalid(request.target, request.name, tuple(each for each in misread if each not in before))
+    if find_misread(request.new) and has_previous_version(request.view):
+        _refuse_new_errors(request, find_misread)
     if not request.spec_changed or request.target.subresource not in ("", "ephemeralcontainers"):
         return ()
-    if request.view.level < kinds.LEVEL and (spec := request.pod_spec) is not None and spec.resource_claims:
+    if request.view.level < kinds.LEVEL and _changes_claims(request):
         raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
     warnings, obstacles = find_unsupported(request.new)
     if obstacles and refuses_unsupported(request.view):
-        raise_invalid(request.target, request.name, obstacles)
+        _refuse_new_errors(request, lambda obj: find_unsupported(obj)[1])
     return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in obstacles))
+
+
+def _refuse_new_errors(request: AdmissionRequest, check: Callable[[Object], tuple[Cause, ...]]) -> None:
+    stored = () if request.old is None else (request.old, apply_defaults(request.old))
+    raise_invalid(request.target, request.name, new_errors(check, request.new, stored))
+
+
+def _changes_claims(request: AdmissionRequest) -> bool:
+    """Return whether the write gives pods device claims that the stored object does not have."""
+    spec, stored = request.pod_spec, msgspec.structs.replace(request, new=request.old).pod_spec
+    return spec is not None and not set(spec.resource_claims) <= set(stored.resource_claims if stored else ())

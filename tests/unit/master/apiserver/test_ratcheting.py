@@ -1,0 +1,214 @@
+"""Test that objects which release 40eb196 accepted, and the current rules refuse, stay editable and keep their pods."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import json
+import subprocess
+import sys
+from typing import Any
+
+import pytest
+import trio
+
+from orchestr8.api import codec, kinds, validation
+from orchestr8.api.events import Event
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.apiserver.admission.controller_pods import admit_pods
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.controllers.loop import run_controllers
+from tests.cluster.faults import previous
+from tests.unit.api.valid_objects import changed_json
+from tests.unit.master.apiserver.admission.test_controller_pods import PODS, Beating
+from tests.unit.master.apiserver.local_api import Api
+from tests.unit.master.apiserver.samples import SERVICES, service
+from tests.unit.master.apiserver.versions.webhook import CONFIGURATIONS, configuration, patch, webhook
+
+MERGE = "application/merge-patch+json"
+STRATEGIC = "application/strategic-merge-patch+json"
+APPLY = "application/apply-patch+yaml"
+SCOPED_ADDRESS = "fe80::1%eth0"
+DNS = {"searches": ["Corp.example"]}
+
+POD_SPECS = {
+    "Pod": "spec",
+    "PodTemplate": "template.spec",
+    "CronJob": "spec.jobTemplate.spec.template.spec",
+    **dict.fromkeys(
+        ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController"), "spec.template.spec"
+    ),
+}
+# name -> (kind, path, value)
+CASES: dict[str, tuple[str, str, Any]] = {
+    **{kind: (kind, f"{path}.dnsConfig", DNS) for kind, path in POD_SPECS.items()},
+    "empty selector": ("Job", "spec.selector", {}),
+    "undeclared claim": ("Deployment", "spec.template.spec.containers[0].resources.claims", [{"name": "gpu"}]),
+    "data source": ("PersistentVolumeClaim", "spec.dataSource", {"kind": "PersistentVolumeClaim", "name": "a"}),
+    "Endpoints": ("Endpoints", "subsets[0].addresses[0].ip", SCOPED_ADDRESS),
+    "Ingress": ("Ingress", "spec.defaultBackend.service.port.name", "HTTP"),
+    "Node": ("Node", "spec.podCIDRs", [SCOPED_ADDRESS]),
+}
+
+_ADMIT_WITH_RELEASE = """
+import json, os, sys
+from orchestr8.api import codec, validation
+from orchestr8.api.defaults import apply_defaults
+
+assert codec.__file__.startswith(os.getcwd()), codec.__file__
+stored = {}
+for name, (kind, manifest) in json.load(sys.stdin).items():
+    obj = apply_defaults(codec.from_builtins(kind, manifest))
+    assert not validation.validate_create(obj), (name, validation.validate_create(obj))
+    stored[name] = codec.encode(obj).decode()
+json.dump(stored, sys.stdout)
+"""
+
+
+def manifest_of(case: str) -> dict[str, Any]:
+    kind = kinds.by_name(CASES[case][0])
+    manifest = {**changed_json(*CASES[case]), "apiVersion": kind.api_version, "kind": kind.kind}
+    manifest["metadata"] = {**manifest["metadata"], "uid": "u1", "finalizers": ["example.com/hold"]}
+    return manifest
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """Return each case as the release's own code defaults, validates and encodes it."""
+    source = tmp_path_factory.mktemp("release")
+    previous.extract_source(source)
+    manifests = json.dumps({case: (CASES[case][0], manifest_of(case)) for case in CASES})
+    printed = subprocess.check_output([sys.executable, "-c", _ADMIT_WITH_RELEASE], input=manifests.encode(), cwd=source)
+    return {case: codec.decode(CASES[case][0], text.encode()) for case, text in json.loads(printed).items()}
+
+
+def store(api: Api, obj: Any) -> str:
+    """Store an object without admission, and return its path."""
+    api.store.put(obj)
+    kind = kinds.by_name(obj.kind)
+    namespace = "namespaces/default/" if kind.namespaced else ""
+    return f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{namespace}{kind.plural}/{obj.metadata.name}"
+
+
+@pytest.mark.parametrize("case", CASES)
+async def test_every_kind_of_write_is_accepted(api: Api, released: dict[str, Any], case: str) -> None:
+    kind, manifest = kinds.by_name(CASES[case][0]), manifest_of(case)
+    labels = {"labels": {"a": "b"}}
+    labelled = {**manifest, "metadata": {**manifest["metadata"], **labels}}
+    writes = [
+        ("PUT", "", labelled, "application/json"),
+        ("PATCH", "", {"metadata": labels}, MERGE),
+        ("PATCH", "", {"metadata": labels}, STRATEGIC),
+        ("PATCH", "?fieldManager=test&force=true", labelled, APPLY),
+    ]
+    for method, query, body, content_type in writes:
+        written = await api.made(method, store(api, released[case]) + query, body, content_type=content_type)
+        assert written["metadata"]["labels"]["a"] == "b"
+
+    path = store(api, released[case])
+    if kind.subresource("status"):
+        body = {"metadata": {"annotations": {"c": "d"}}}
+        written = await api.made("PATCH", f"{path}/status", body, content_type=MERGE)
+        assert written["metadata"]["annotations"]["c"] == "d"
+    if kind.subresource("scale"):
+        await api.made("PATCH", f"{path}/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
+        assert (await api.made("GET", path))["spec"]["replicas"] == 7
+    await api.made("DELETE", f"{path}?propagationPolicy=Background")
+    await api.made("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+    assert (await api.call("GET", path)).status == 404
+
+
+@pytest.mark.parametrize("case", [*POD_SPECS, "undeclared claim", "Endpoints", "Ingress", "Node"])
+def test_the_same_object_cannot_be_created(released: dict[str, Any], case: str) -> None:
+    assert validation.validate_create(released[case])
+
+
+async def test_only_the_stored_invalid_value_is_tolerated(api: Api, released: dict[str, Any]) -> None:
+    path = store(api, released["Deployment"])
+
+    async def refused_fields(spec: dict[str, Any]) -> list[str]:
+        body = {"spec": {"template": {"spec": spec}}}
+        answer = await api.call("PATCH", f"{path}?dryRun=All", body, content_type=STRATEGIC)
+        return [cause["field"] for cause in answer.value["details"]["causes"]] if answer.status != 200 else []
+
+    searches = "spec.template.spec.dnsConfig.searches"
+    assert await refused_fields({"containers": [{"name": "web", "image": "web:2"}]}) == []
+    assert await refused_fields({"dnsConfig": {"searches": ["first.example", "Corp.example"]}}) == []
+    assert await refused_fields({"dnsConfig": {"searches": ["Other.example"]}}) == [f"{searches}[0]"]
+    assert await refused_fields({"dnsConfig": {"searches": ["Corp.example"] * 2}}) == [f"{searches}[1]"]
+    assert await refused_fields({"hostname": "Not Valid"}) == ["spec.template.spec.hostname"]
+
+
+async def test_a_job_with_an_empty_selector_can_be_suspended_but_not_reselected(
+    api: Api, released: dict[str, Any]
+) -> None:
+    path = store(api, released["empty selector"])
+    other = {"spec": {"selector": {"matchLabels": {"job-name": "web"}}}}
+    assert b"field is immutable" in (await api.call("PATCH", path, other, content_type=MERGE)).body
+    assert (await api.made("PATCH", path, {"spec": {"suspend": True}}, content_type=MERGE))["spec"]["suspend"]
+
+
+async def test_a_pod_can_be_resized_and_debugged(api: Api, released: dict[str, Any]) -> None:
+    path = store(api, released["Pod"])
+    resources = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "200m"}}}]}
+    await api.made("PATCH", f"{path}/resize", {"spec": resources}, content_type=STRATEGIC)
+    debugger = {"ephemeralContainers": [{"name": "debug", "image": "tools:1"}]}
+    spec = (await api.made("PATCH", f"{path}/ephemeralcontainers", {"spec": debugger}, content_type=STRATEGIC))["spec"]
+    assert spec["containers"][0]["resources"]["requests"]["cpu"] == "200m" and spec["ephemeralContainers"]
+
+
+async def test_new_defaults_do_not_make_pod_security_check_a_running_pod(api: Api, released: dict[str, Any]) -> None:
+    pod = codec.to_builtins(released["Pod"])
+    pod["spec"]["containers"][0]["env"] = [{"name": "A", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}}]
+    stored = codec.from_builtins("Pod", pod)
+    assert validation.with_current_defaults(stored) != stored
+    path = store(api, stored)
+    restricted = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
+    await api.made("PATCH", "/api/v1/namespaces/default", restricted, content_type=MERGE)
+    await api.made("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+
+
+async def test_a_stored_unsupported_field_does_not_block_other_changes(api: Api) -> None:
+    old_worker = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"kubeletVersion": "v0.1.0"}}}
+    api.store.put(codec.from_builtins("Node", old_worker))
+    stored = codec.from_builtins("Deployment", changed_json("Deployment", "spec.template.spec.os", {"name": "windows"}))
+    path = store(api, with_metadata(stored, uid="u1"))
+    await api.made("PATCH", path, {"spec": {"replicas": 0}}, content_type=MERGE)
+    other = {"spec": {"template": {"spec": {"os": {"name": "plan9"}}}}}
+    assert (await api.call("PATCH", path, other, content_type=MERGE)).status == 422
+
+
+async def test_a_service_keeps_a_node_port_outside_a_smaller_range(api: Api) -> None:
+    await api.made("POST", SERVICES, service(type="NodePort", ports=[{"port": 80, "nodePort": 32000}]))
+    api.handler = ApiHandler(dataclasses.replace(api.deps, node_port_range="30000-31000"))
+    await api.made("PATCH", f"{SERVICES}/web", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    moved = {"spec": {"ports": [{"port": 80, "nodePort": 32001}]}}
+    assert (await api.call("PATCH", f"{SERVICES}/web", moved, content_type=MERGE)).status == 422
+
+
+@pytest.mark.parametrize(
+    "case", ["Deployment", "ReplicaSet", "StatefulSet", "Job", "ReplicationController", "empty selector"]
+)
+async def test_controllers_create_pods_that_a_webhook_mutates(api: Api, released: dict[str, Any], case: str) -> None:
+    sidecar = {"op": "add", "path": "/spec/containers/0", "value": {"name": "side", "image": "side:1"}}
+    async with webhook(lambda question: patch(sidecar)) as hook, trio.open_nursery() as nursery:
+        body = configuration(hook.client(), "Mutating", rules=[PODS])
+        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        store(api, released[case])
+        admit = functools.partial(admit_pods, api.deps)
+        nursery.start_soon(
+            run_controllers, api.store, api.store, api.deps.clock, api.deps.names, Beating(), None, admit
+        )
+        with trio.fail_after(60):
+            async with api.store.watch(api.store.revision) as changes:
+                async for _ in changes:
+                    view = api.store.view()
+                    failures = [event.message for event in view.list(Event) if event.reason == "FailedCreate"]
+                    if failures or view.list(Pod):
+                        break
+        nursery.cancel_scope.cancel()
+    assert failures == []
+    spec = api.store.view().list(Pod)[0].spec
+    assert spec.containers[0].name == "side"
+    assert spec.dns_config == released[case].spec.template.spec.dns_config
