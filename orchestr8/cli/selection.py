@@ -66,6 +66,12 @@ class SelectionOptions(NamedTuple):
         ]
 
 
+def require_objects(words: Sequence[str], sources: Sequence[str]) -> None:
+    """Raise UsageError (exit code 2) if neither arguments nor files name any objects."""
+    if not words and not sources:
+        raise click.UsageError("Missing argument: give a kind such as `pods`, KIND/NAME, or -f FILE.")
+
+
 def refs_in_files(cluster: Cluster, sources: Sequence[str], *, recursive: bool = False) -> list[ResourceRef]:
     """Return references to the objects in files, in their order. Raises ManifestError."""
     from orchestr8.client import manifests  # loaded here because most commands name no file

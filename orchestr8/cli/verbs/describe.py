@@ -17,7 +17,7 @@ from orchestr8.api.status import document_is_ready
 from orchestr8.cli import output
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
 from orchestr8.cli.rollouts import schedule_summary
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.top import node_lines
 from orchestr8.client.resources import with_query
@@ -49,6 +49,7 @@ Examples:
 @with_stale_option
 def describe(cluster: Cluster, what: tuple[str, ...], show_events: bool, selection: SelectionOptions) -> None:
     """Show objects with their state and events."""
+    require_objects(what, selection.sources)
     selected = selection.objects(cluster, what, kind_is_all=True)
     if not selected:
         raise NotFound(f"nothing found in namespace {cluster.namespace}")

@@ -13,7 +13,7 @@ from orchestr8.cli import files, output
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster, with_stale_option
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.output_formats import OutputFormat, OutputFormatType, parse_path
-from orchestr8.cli.selection import refs_in_files
+from orchestr8.cli.selection import refs_in_files, require_objects
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.watching import follow
 from orchestr8.client.resources import TABLE_ACCEPT, with_query
@@ -72,6 +72,7 @@ def get(
         sys.stdout.buffer.write(cluster.api.request("GET", raw, accept="*/*").body)
         return
     sources, recursive = options.pop("sources"), options.pop("recursive")
+    require_objects(what, sources)
     items = refs_in_files(cluster, sources, recursive=recursive) if sources else cluster.items(what)
     query = ListQuery(cluster, output_format or OutputFormat(), options)
     if options["watch"] or options["watch_only"]:

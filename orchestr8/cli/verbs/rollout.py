@@ -15,7 +15,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
-from orchestr8.cli.selection import SelectionOptions, with_selection_options
+from orchestr8.cli.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, NotFound
 
@@ -167,6 +167,7 @@ def selected_workloads(
 
     A single word may be the name of a workload of any kind.
     """
+    require_objects(what, selection.sources)
     is_name = (
         len(what) == 1 and "/" not in what[0] and selection == SelectionOptions() and not _is_kind(cluster, what[0])
     )

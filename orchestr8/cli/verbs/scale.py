@@ -10,7 +10,7 @@ from orchestr8.cli.changes import ChangeSender, with_change_options
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.http import MERGE
 from orchestr8.cli.new_objects import create_object
-from orchestr8.cli.selection import SelectionOptions, with_file_selection, with_selection_options
+from orchestr8.cli.selection import SelectionOptions, require_objects, with_file_selection, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest, Conflict
 
@@ -52,6 +52,7 @@ def scale(
 ) -> None:
     """Set the number of replicas of a Deployment, StatefulSet or ReplicaSet."""
     wait_seconds = duration_seconds(timeout)
+    require_objects(what, selection.sources)
     items = selection.items(cluster, what)
     for item in items:
         sender.show(item, _scale(cluster, sender, item, replicas, current), f"scaled to {replicas}")

@@ -31,3 +31,24 @@ def test_no_verb_ends_with_a_number_that_is_not_in_it():
 )
 def test_an_error_ends_like_those_that_it_is_a_case_of(kind, code):
     assert failure(kind("x")).exit_code == code
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "get",
+        "get -A -l app=web",
+        "describe",
+        "scale --replicas 1",
+        *(f"rollout {verb}" for verb in ("history", "pause", "restart", "resume", "status", "undo")),
+        "join 127.0.0.1:1 --no-start --own-address 127.0.0.1 --data-dir {home}/data --config-dir {home}/etc",
+    ],
+)
+def test_a_missing_argument_is_a_usage_error_as_in_the_first_release(cli, line):
+    result = cli(line.format(home=cli.home), stdin="")
+    assert result.exit_code == 2 and "Missing argument" in result.stderr
+
+
+@pytest.mark.parametrize("line", ["delete", "logs"])
+def test_verbs_that_exited_with_1_in_every_release_still_do(cli, line):
+    assert cli(line).exit_code == 1
