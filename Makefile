@@ -20,7 +20,7 @@ PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
-                 openssh-client
+                 openssh-client tinyproxy-bin microsocks
 BENCH_PACKAGES := wrk etcd-server
 
 .PHONY: dist demo demo-down test check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean

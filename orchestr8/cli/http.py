@@ -182,7 +182,13 @@ class ApiClient:
 
     def _open(self) -> HttpsConnection:
         url = urlsplit(self.server)
-        return HttpsConnection(url.hostname or "", url.port or 443, self._ssl, CONNECT_SECONDS)
+        host, port, tunnel = url.hostname or "", url.port or 443, None
+        if self._access.proxy_url:
+            from orchestr8.client.proxy import open_tunnel  # loaded here to keep the start of other commands fast
+
+            tunnel = open_tunnel(self._access, host, port, CONNECT_SECONDS)
+        name = self._access.certificate_name(self.server)
+        return HttpsConnection(host, port, self._ssl, CONNECT_SECONDS, certificate_name=name, tunnel=tunnel)
 
     def _connect(self) -> HttpsConnection:
         problems = []

@@ -22,12 +22,22 @@ _CONTROL = frozenset(map(chr, (*range(9), *range(10, 32), 127)))
 class HttpsConnection:
     """Hold one connection, and the ``status`` and ``headers`` (names in lower case) of its last answer."""
 
-    def __init__(self, host: str, port: int, context: ssl.SSLContext, timeout_seconds: float) -> None:
-        """Connect. Raise OSError, also when the server's certificate is refused."""
-        name = host.encode() if host.isascii() else host.encode("idna")  # Python would load that codec for any text
-        with socket.create_connection((name, port), timeout_seconds) as plain:  # type: ignore[arg-type]
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.socket = context.wrap_socket(plain, server_hostname=name)
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        context: ssl.SSLContext,
+        timeout_seconds: float,
+        *,
+        certificate_name: str = "",
+        tunnel: socket.socket | None = None,
+    ) -> None:
+        """Connect, or take over a proxy's ``tunnel``. Raise OSError, also when the server's certificate is refused."""
+        name = _encode_name(host)
+        with tunnel or socket.create_connection((name, port), timeout_seconds) as plain:  # type: ignore[arg-type]
+            if tunnel is None:
+                plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.socket = context.wrap_socket(plain, server_hostname=_encode_name(certificate_name or host))
         self.status = 0
         self.headers: dict[str, list[str]] = {}
         self._host = host_port(name.decode(), port).removesuffix(":443")
@@ -104,6 +114,10 @@ class HttpsConnection:
                 "a line of the answer is too long" if len(line) == _LINE_BYTES else "it closed the connection"
             )
         return line.rstrip(b"\r\n").decode(errors="replace")
+
+
+def _encode_name(host: str) -> bytes:
+    return host.encode() if host.isascii() else host.encode("idna")  # Python would load that codec for any text
 
 
 def _number(text: str, base: int) -> int:

@@ -8,13 +8,16 @@ Kubernetes reference, kubeconfig v1.
 from __future__ import annotations
 
 import os
+import re
 import select
 import socket
 import ssl
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from urllib.parse import SplitResult, urlsplit
 
 from orchestr8 import text_files
 from orchestr8.api import base64_text
@@ -24,6 +27,9 @@ from orchestr8.errors import ConfigError
 # pki/kubeconfig.py writes the same name. It stands here again because a client does not load the CA's code.
 EXTENSION = "orchestr8.io/servers"
 
+PROXY_PORTS = {"http": 80, "https": 443, "socks5": 1080}  # the schemes that kubectl supports
+
+_SERVER_NAME = r"(?=.{1,253}$)([\w-]{1,63}\.)*[\w-]{1,63}\.?|[0-9a-fA-F:]*:[0-9a-fA-F:]*:[0-9a-fA-F.]*"
 _DEPTH, _VALUES = 64, 1_000_000  # kubeconfigs of many clusters are long
 
 
@@ -32,6 +38,7 @@ class Access:
     """Describe the servers of a cluster and the user. ``servers`` are ``https://host:port``, the preferred one first.
 
     ``user`` and ``groups`` are whom to impersonate. Without certificate and token the API answers 401.
+    ``proxy_url`` is used for all servers, ``tls_server_name`` only for the first (see ``certificate_name``).
     """
 
     servers: tuple[str, ...]
@@ -44,6 +51,15 @@ class Access:
     verify: bool = True
     user: str = ""
     groups: tuple[str, ...] = ()
+    proxy_url: str = field(default="", repr=False)  # may hold a password
+    tls_server_name: str = ""
+
+    def certificate_name(self, server: str) -> str:
+        """Return the name that the certificate of ``server`` must have.
+
+        A kubeconfig's tls-server-name describes its ``server``. The other masters have certificates of their own.
+        """
+        return (self.tls_server_name if server == self.servers[0] else "") or urlsplit(server).hostname or ""
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:
@@ -101,7 +117,18 @@ def load(paths: Iterable[Path] | None = None, context: str | None = None) -> Acc
         verify=not cluster.get("insecure-skip-tls-verify", False),
         user=str(user.get("as") or ""),
         groups=tuple(map(str, user.get("as-groups") or ())),
+        proxy_url=_proxy_url(cluster_file, cluster),
+        tls_server_name=_tls_server_name(cluster_file, cluster),
     )
+
+
+def parse_proxy_url(text: str) -> SplitResult:
+    """Split a proxy's URL. Raises ConfigError, which does not quote it because it may hold a password."""
+    with suppress(ValueError):
+        url = urlsplit(text)
+        if url.scheme in PROXY_PORTS and url.hostname and url.port != 0:
+            return url
+    raise ConfigError("proxy-url must be http://HOST:PORT, https://HOST:PORT or socks5://HOST:PORT")
 
 
 class ClosingSocket(ssl.SSLSocket):
@@ -218,6 +245,23 @@ def _servers(path: Path, cluster: dict[str, Any]) -> tuple[str, ...]:
     if not servers or not all(server.startswith("https://") for server in servers):
         raise ConfigError(f"{path}: cluster.server must be https://host:port")
     return tuple(dict.fromkeys(server.rstrip("/") for server in servers))
+
+
+def _proxy_url(path: Path, cluster: dict[str, Any]) -> str:
+    text = str(cluster.get("proxy-url") or "")
+    if text:
+        try:
+            parse_proxy_url(text)
+        except ConfigError as error:
+            raise ConfigError(f"{path}: cluster.{error.message}") from error
+    return text
+
+
+def _tls_server_name(path: Path, cluster: dict[str, Any]) -> str:
+    name = str(cluster.get("tls-server-name") or "")
+    if name and not re.fullmatch(_SERVER_NAME, name, re.ASCII):
+        raise ConfigError(f"{path}: cluster.tls-server-name must be a host name or an IP address, not {name!r}")
+    return name
 
 
 def _data(path: Path, section: dict[str, Any], key: str) -> bytes | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import builtins
 import json
 import random
+import socket
 from collections import deque
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -17,6 +18,8 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import urlsplit
 
 import anyio
+from anyio.abc import SocketStream, UNIXSocketStream
+from anyio.streams.tls import TLSStream
 
 from orchestr8 import limits
 from orchestr8.api import codec, kinds
@@ -24,6 +27,7 @@ from orchestr8.api.meta import Object
 from orchestr8.client.access import Access, load, ssl_context
 from orchestr8.client.connection import JSON, LOST, Connection
 from orchestr8.client.failures import from_response, from_status, no_answer
+from orchestr8.client.proxy import open_tunnel
 from orchestr8.client.resources import Resource, with_query
 from orchestr8.errors import Unavailable
 
@@ -156,17 +160,33 @@ class Client:
     async def _connect(self) -> Connection:
         problems = []
         for _ in range(len(self._servers)):
-            server = urlsplit(self._servers[0])
+            server = self._servers[0]
             try:
                 with anyio.fail_after(limits.RPC_HANDSHAKE_SECONDS):
-                    stream = await anyio.connect_tcp(
-                        server.hostname or "", server.port or 443, ssl_context=self._ssl, tls_standard_compatible=False
-                    )
-                return Connection(stream, server.netloc, headers=self._access.headers)
-            except (OSError, anyio.BrokenResourceError) as error:
+                    stream = await self._open_tls(server)
+                return Connection(stream, urlsplit(server).netloc, headers=self._access.headers)
+            except (OSError, anyio.BrokenResourceError, anyio.EndOfStream) as error:
                 problems.append(f"{self._servers[0]}: {error or 'no answer'}")
                 self._next_server()
         raise Unavailable("no master answers: " + "; ".join(problems))
+
+    async def _open_tls(self, server: str) -> TLSStream:
+        url = urlsplit(server)
+        host, port = url.hostname or "", url.port or 443
+        plain: SocketStream
+        if self._access.proxy_url:
+            tunnel = await anyio.to_thread.run_sync(
+                open_tunnel, self._access, host, port, limits.RPC_HANDSHAKE_SECONDS, abandon_on_cancel=True
+            )
+            plain = await (UNIXSocketStream if tunnel.family == socket.AF_UNIX else SocketStream).from_socket(tunnel)
+        else:
+            plain = await anyio.connect_tcp(host, port)
+        try:
+            name = self._access.certificate_name(server)
+            return await TLSStream.wrap(plain, hostname=name, ssl_context=self._ssl, standard_compatible=False)
+        except BaseException:
+            await anyio.aclose_forcefully(plain)
+            raise
 
     def _next_server(self) -> None:
         self._servers.append(self._servers.pop(0))

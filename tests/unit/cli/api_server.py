@@ -57,6 +57,7 @@ class ApiServer:
         self.objects: dict[str, dict[str, Any]] = {}
         self.canned: dict[tuple[str, str], tuple[int, Any]] = {}
         self.requests: list[tuple[str, str, Any]] = []
+        self.clients: set[str] = set()  # the addresses that requests came from
         self.hang_up_on: set[str] = set()
         self.ends_after: set[str] = set()  # requests after whose answer the connection ends without a word
         self.always: dict[str, str] = {}  # headers of every answer
@@ -152,6 +153,7 @@ def serving(api: ApiServer) -> Iterator[str]:
         protocol_version = "HTTP/1.1"
 
         def _serve(self) -> None:
+            api.clients.add(self.client_address[0])
             if self.headers.get("Upgrade") == "websocket" and ("GET", urlsplit(self.path).path) not in api.canned:
                 self._talk()
                 return

@@ -20,6 +20,7 @@ HEAVY = [
     "pysyncobj",
     "orchestr8.api.kinds",
     "orchestr8.client.manifests",
+    "orchestr8.client.proxy",
     "orchestr8.master",
     "orchestr8.pki",
     "orchestr8.raft",
