@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import pwd
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -160,6 +162,19 @@ class SystemdEnvironment(msgspec.Struct, frozen=True, kw_only=True):
     watchdog_seconds: float = 0.0
     journal: bool = False
     sockets: dict[str, int] = {}
+
+
+def listed_kubeconfigs() -> list[Path]:
+    """Return the files that $KUBECONFIG lists."""
+    return [Path(part) for part in os.environ.get("KUBECONFIG", "").split(":") if part]
+
+
+def home_kubeconfigs() -> list[Path]:
+    """Return ~/.kube/config of the current user and, under sudo, of the user who ran it."""
+    homes = [Path.home()]
+    with suppress(KeyError):  # not under sudo, or the user is unknown
+        homes.append(Path(pwd.getpwnam(os.environ["SUDO_USER"]).pw_dir))
+    return [home / ".kube" / "config" for home in homes]
 
 
 def load_master(

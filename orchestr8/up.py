@@ -115,13 +115,13 @@ def prepare(
     issued_at = trust.issue_time(admin.name, now)
     document = kubeconfig.document(own.signer, admin, servers, issued_at, trusted_pem=own.bundle_pem)
     try:
-        return kubeconfig.merge_into_file(kubeconfig_path, document, switch=False, lineage=own.lineage)
+        return kubeconfig.merge_into_file(kubeconfig_path, document, lineage=own.lineage)
     except (ConfigError, OSError) as error:
         fallback = Path(master.master.data_dir) / "kubeconfig"
         get_logger().warning(
             "kubeconfig not changed", path=str(kubeconfig_path), reason=str(error), instead=str(fallback)
         )
-        return kubeconfig.merge_into_file(fallback, document, lineage=own.lineage)
+        return kubeconfig.merge_into_file(fallback, document, overwrite=True)
 
 
 def _save_settings(master: MasterSettings) -> None:

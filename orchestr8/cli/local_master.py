@@ -6,6 +6,7 @@ import base64
 import dataclasses
 import datetime as dt
 import secrets
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -94,7 +95,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
         if is_ours and (is_revoked or old.issuer != own.signer.name):
             document = kubeconfig_document(settings, None, access.servers)
             path = next(each for each in cluster.paths if each.exists())
-            added = kubeconfig.merge_into_file(path, document, switch=False, lineage=own.lineage)
+            added = kubeconfig.merge_into_file(path, document, lineage=own.lineage)
             certificate_pem, key_pem = _client_data(document, "certificate"), _client_data(document, "key")
             cluster.access = dataclasses.replace(
                 access, ca_pem=own.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
@@ -218,15 +219,23 @@ def kubeconfig_path(named: str | None) -> Path:
 def kubeconfig_hints(added: MergedKubeconfig, usual: Path) -> list[str]:
     """Return lines that say how to use a new context. ``usual`` is the file that is read when none is named."""
     lines = []
-    if added.path != usual.resolve():
-        lines.append(f"The kubeconfig is {added.path}:  export KUBECONFIG={added.path}")
-    elif added.is_current:
-        lines.append(f"{added.path} has the cluster as its current context, {added.context}, for kubectl too.")
-    else:
+    is_usual = added.path == usual.resolve()
+    if not is_usual:
+        lines.append(f"The kubeconfig is {added.path}:  export KUBECONFIG={shlex.quote(str(added.path))}")
+    if not added.is_current:
+        option = "" if is_usual else f" --kubeconfig={shlex.quote(str(added.path))}"
+        lines += [
+            f"{added.path} has the cluster as context {added.context}, but commands still go to the current context,"
+            f" {added.current_context}.",
+            f"To switch:  orchestr8 kubectl config use-context {shlex.quote(added.context)}{option}",
+        ]
+    elif added.replaced_context:
         lines.append(
-            f"{added.path} has the cluster as context {added.context}, and another one is current:"
-            f"  kubectl config use-context {added.context}"
+            f"Switched the current context from {added.replaced_context} to {added.context}, because this cluster has"
+            " replaced the one at the same address."
         )
+    elif is_usual:
+        lines.append(f"{added.path} has the cluster as its current context, {added.context}, for kubectl too.")
     if added.others_read:
         lines.append(f"Others can read that file, which holds an administrator's key now:  chmod 600 {added.path}")
     return lines

@@ -16,13 +16,14 @@ import copy
 import datetime as dt
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from orchestr8.config import MasterSettings
+from orchestr8.config import MasterSettings, home_kubeconfigs, listed_kubeconfigs
 from orchestr8.errors import BadRequest, ConfigError
 from orchestr8.names import host_port
 from orchestr8.pki import ca, certificates, files
@@ -125,16 +126,22 @@ Document = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class MergedKubeconfig:
-    """Tell where our cluster was added.
+    """Describe where our cluster was added.
 
-    ``context`` is its name in the file; with ``is_current`` the next kubectl command goes there; ``others_read`` means
-    that other users can read the file, which now holds our key.
+    ``context`` is its name in the file, and ``current_context`` is the one that the next command uses.
+    ``replaced_context`` is the previous current context, if it was switched. ``others_read`` means that other users can
+    read the file, which now holds our key.
     """
 
     path: Path
     context: str
-    is_current: bool
+    current_context: str
+    replaced_context: str = ""
     others_read: bool = False
+
+    @property
+    def is_current(self) -> bool:
+        return self.context == self.current_context
 
 
 def default_path(paths: str, home: Path) -> Path:
@@ -146,32 +153,79 @@ def default_path(paths: str, home: Path) -> Path:
     return next((path for path in listed if path.exists()), listed[-1] if listed else home / ".kube" / "config")
 
 
+def is_users_own(path: Path) -> bool:
+    """Return whether kubectl reads this file by default, for the current user or for the user who ran sudo."""
+    return path.resolve() in {each.resolve() for each in (*listed_kubeconfigs(), *home_kubeconfigs())}
+
+
 def merge_into_file(
-    path: Path, ours: Document, *, switch: bool = True, anew: bool = False, lineage: Sequence[bytes] = ()
+    path: Path, ours: Document, *, overwrite: bool = False, lineage: Sequence[bytes] = ()
 ) -> MergedKubeconfig:
     """Write ``ours`` (kubeconfig.document) into ``path``, whole or not at all; the file keeps its mode. This blocks.
 
-    Our context becomes the current one when it is new, and with ``switch`` always. With ``anew`` nothing else stays.
+    A key is added only to the user's own kubeconfig. In any other existing file, only a key of the same user and
+    cluster is renewed. The current context stays, unless there is none or our cluster has replaced its cluster.
+    With ``overwrite`` nothing of the file stays.
     An entry with one of the CAs in ``lineage`` is our cluster's from before a rotation, and is replaced.
-    Raise ConfigError when the other entries cannot be kept safely, OSError when the file cannot be written.
+    Raise ConfigError when the file must not or cannot safely be changed, OSError when it cannot be written.
     """
     path = path.resolve()  # write to a link's target, so that the link stays
-    if anew or not path.exists() or not path.read_bytes().strip():
-        files.write_private(path, yaml.safe_dump(ours, sort_keys=False).encode())
-        return MergedKubeconfig(path, ours["current-context"], True)
+    if overwrite or not path.exists() or not path.read_bytes().strip():
+        previous = "" if overwrite else _current_context(path, {})
+        current = previous or ours["current-context"]
+        files.write_private(path, yaml.safe_dump({**ours, "current-context": current}, sort_keys=False).encode())
+        return MergedKubeconfig(path, ours["current-context"], current)
     text, mode = _text(path), path.stat().st_mode & 0o7777
     before = _parsed(path, text)
-    renamed_ours = renamed(before, ours, lineage)
-    context = str(renamed_ours["current-context"])
-    contexts = {each["name"] for each in _entries(before, "contexts")}
-    if not switch and context in contexts and before.get("current-context"):
-        renamed_ours = {**renamed_ours, "current-context": before["current-context"]}
-    result = merged(text, renamed_ours)
+    entries = renamed(before, ours, lineage)
+    if not is_users_own(path) and not _find(before, "users", entries["users"][0]["name"]):
+        raise ConfigError(
+            f"{path} exists and is not your default kubeconfig, so no key was added to it: name a new file, or list"
+            " this one in $KUBECONFIG"
+        )
+    context, previous = str(entries["current-context"]), _current_context(path, before)
+    replaced = previous if _replaces_cluster_of(previous, before, entries) else ""
+    current = context if replaced or not previous else previous
+    result = merged(text, {**entries, "current-context": current})
     if result is None:
         raise ConfigError(f"{path} is written in a way that cannot be added to safely: it was left alone")
     if result != text:
         files.write_private(path, result.encode(), mode=mode)
-    return MergedKubeconfig(path, context, renamed_ours["current-context"] == context, bool(mode & 0o077))
+    return MergedKubeconfig(path, context, current, replaced, others_read=bool(mode & 0o077))
+
+
+def find_in_file(path: Path, ours: Document) -> MergedKubeconfig | None:
+    """Describe our cluster in an existing file, or return None if it is not set up there. Raise ConfigError."""
+    path = path.resolve()
+    document = _parsed(path, _text(path))
+    context, current = renamed(document, ours)["current-context"], _current_context(path, document)
+    return MergedKubeconfig(path, context, current) if current and _find(document, "contexts", context) else None
+
+
+def _current_context(path: Path, document: Document) -> str:
+    """Return the current context of a file. If it names none, kubectl takes that of another file in $KUBECONFIG."""
+    if current := document.get("current-context"):
+        return str(current)
+    listed = [each.resolve() for each in listed_kubeconfigs()]
+    for other in listed if path in listed else ():
+        with suppress(ConfigError, OSError):
+            if current := _parsed(other, _text(other)).get("current-context"):
+                return str(current)
+    return ""
+
+
+def _replaces_cluster_of(context: str, existing: Document, ours: Document) -> bool:
+    """Return whether a context belongs to an earlier orchestr8 cluster at the address that ours now has."""
+    name, (new,) = _find(existing, "contexts", context).get("cluster"), ours["clusters"]
+    old = _find(existing, "clusters", name)
+    is_orchestr8 = any(each["name"] == EXTENSION for each in _entries(old, "extensions"))
+    return is_orchestr8 and name != new["name"] and old.get("server") == new["cluster"]["server"]
+
+
+def _find(document: Document, section: str, name: object) -> Document:
+    """Return the settings of the named cluster, user or context, or {}."""
+    entry = next((each for each in _entries(document, section) if each["name"] == name), {})
+    return entry.get(section.removesuffix("s")) or {}
 
 
 def remove_cluster(path: Path, ca_pem: bytes) -> str:
@@ -306,7 +360,7 @@ def _edits(text: str, root: Any, ours: Document) -> Iterator[tuple[int, int, str
     for key, node in known.items():
         if key in _SECTIONS:
             yield _listed(text, node, ours[key][0])
-        elif key == "current-context":
+        elif key == "current-context" and node.value != ours[key]:
             yield node.start_mark.index, node.end_mark.index, _separated(text, node, json.dumps(ours[key]))
 
 

@@ -31,10 +31,14 @@ def test_a_newcomer_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
         host.write("/root/.kube/config", THEIRS)
         with (lab.folder / "up.log").open("wb") as log:
             process = host.popen([ORCHESTR8, "up"], stdout=log, stderr=log)
-        until("the node is ready", lambda: orchestr8("get", "nodes"), holds=lambda text: " Ready " in text)
+        nodes = ("get", "nodes", "--context=orchestr8")
+        until("the node is ready", lambda: orchestr8(*nodes), holds=lambda text: " Ready " in text)
         kubeconfig = yaml.safe_load(host.run(["cat", "/root/.kube/config"]).stdout)
         assert [each["name"] for each in kubeconfig["contexts"]] == ["orchestr8", "kind-a"]
+        assert kubeconfig["current-context"] == "kind-a"
         assert "orchestr8 is ready" in (lab.folder / "up.log").read_text()
+        assert "orchestr8 kubectl config use-context orchestr8\n" in (lab.folder / "up.log").read_text()
+        host.run([KUBECTL, "config", "use-context", "orchestr8"])
         assert f"server: https://{host.ip}:6443" in orchestr8("kubeconfig")
         assert f"orchestr8 join {host.ip}:7443 o8." in orchestr8("token", "create")
         file = lab.folder / "web.yaml"

@@ -114,7 +114,7 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
     """Install orchestr8 on hosts and make them a cluster. What they are already stays as it is."""
     import yaml
 
-    from orchestr8.pki.kubeconfig import merge_into_file
+    from orchestr8.pki.kubeconfig import find_in_file, merge_into_file
 
     if not request.described.masters:
         raise click.UsageError("name the hosts with --masters and --workers, or in cluster.toml")
@@ -125,9 +125,10 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
         click.echo(f"not named here, and left as they are: {', '.join(others)}; to remove one: orchestr8 node remove")
     path = kubeconfig_path(kubeconfig)
     is_on_master = any(ssh.is_this_host(host.wanted.login) for host in plan.masters_among(hosts.all))
-    if not (is_on_master and path.exists() and path == default_kubeconfig()):
-        added = merge_into_file(path, yaml.safe_load(hosts.kubeconfig()), switch=False)
-        click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
+    is_written = is_on_master and path.exists() and path == default_kubeconfig()
+    document = yaml.safe_load(hosts.kubeconfig())
+    added = (find_in_file(path, document) if is_written else None) or merge_into_file(path, document)
+    click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
     click.echo("Next:  orchestr8 status")
 
 

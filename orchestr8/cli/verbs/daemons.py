@@ -124,12 +124,12 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str) -> None:
     """Print what a newcomer types next."""
     lines = [
         "",
+        *kubeconfig_hints(added, default_kubeconfig()),
         "orchestr8 is ready. In another terminal:",
         "  orchestr8 status",
         "  orchestr8 example > web.yaml",
         "  orchestr8 apply -f web.yaml --wait",
         dashboard_line,
-        *kubeconfig_hints(added, default_kubeconfig()),
         "^C stops orchestr8; its pods run on.",
         "",
     ]

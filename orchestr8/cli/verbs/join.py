@@ -18,7 +18,7 @@ from orchestr8.cli import output
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import UNREACHABLE, Failure, must_be_writable
 from orchestr8.cli.files import read_text
-from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints
+from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
 from orchestr8.names import host_name, host_port, with_port
@@ -163,21 +163,23 @@ def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: 
         return
     settings = config.load_master()
     roles.start_master(settings, must_vote=must_vote)
-    try:
-        write_own_kubeconfig(settings, default_kubeconfig())
-    except ConfigError as error:
-        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+    write_own_kubeconfig(settings, default_kubeconfig())
     if "worker" in wanted:
         add_worker_to_master(name, own_address)
     click.echo("Next:  orchestr8 status")
 
 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
-    """Add the cluster of this host's master to a kubeconfig, as its current context."""
+    """Add the cluster of this host's master to a kubeconfig. A file that cannot be changed causes a warning."""
     from orchestr8.pki import kubeconfig
 
     document = kubeconfig_document(settings, None, for_this_host=True, running=False)
-    for line in kubeconfig_hints(kubeconfig.merge_into_file(path, document), default_kubeconfig()):
+    try:
+        added = kubeconfig.merge_into_file(path, document, lineage=local_authorities(settings).lineage)
+    except ConfigError as error:
+        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+        return
+    for line in kubeconfig_hints(added, default_kubeconfig()):
         click.echo(line)
 
 
@@ -213,7 +215,10 @@ def _token(argument: str | None, in_file: str | None) -> str:
     if sys.stdin.isatty():
         typed: str = click.prompt("Token", hide_input=True, err=True)
         return typed
-    return sys.stdin.readline()
+    line = sys.stdin.readline()
+    if not line.strip():
+        raise click.UsageError("Missing argument 'TOKEN': give it after the address, with --token-file, or on stdin.")
+    return line
 
 
 def _warn_about_requirements() -> None:

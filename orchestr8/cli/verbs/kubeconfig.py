@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.failures import Failure
 from orchestr8.cli.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
@@ -37,7 +38,11 @@ Examples (on a master, as root):
 @click.option("--group", "groups", multiple=True, metavar="NAME", help="Group of the user.")
 @click.option("--server", "servers", multiple=True, metavar="URL", help="URL of an API server; default: all masters.")
 @click.option(
-    "-o", "--output", "file", type=click.Path(path_type=Path), help="File to write; other clusters in it stay."
+    "-o",
+    "--output",
+    "file",
+    type=click.Path(path_type=Path),
+    help="File to write. An existing file is refused, except your default kubeconfig, whose other clusters stay.",
 )
 @click.option("--force", is_flag=True, help="Overwrite the file, with all other clusters in it.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help="State directory of this master.")
@@ -62,6 +67,8 @@ def kubeconfig(
         raise click.UsageError("give --admin NAME, --viewer NAME, or --user NAME with any number of --group")
     with reporting_errors(of_api=False):
         settings = local_master_settings(config, data_dir)
+        if file is not None and not force and _has_content(file) and not kubeconfig.is_users_own(file):
+            raise Failure(f"{file} exists", "choose another file, or overwrite it with --force", exit_code=4)
         subject = certificates.viewer(viewer) if viewer else certificates.person(user, groups) if user else None
         if admin:
             subject = new_administrator(settings, admin)
@@ -75,6 +82,11 @@ def kubeconfig(
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
-        added = kubeconfig.merge_into_file(file, document, anew=force, lineage=local_authorities(settings).lineage)
+        added = kubeconfig.merge_into_file(file, document, overwrite=force, lineage=local_authorities(settings).lineage)
     for line in kubeconfig_hints(added, default_kubeconfig()):
         click.echo(line, err=True)
+
+
+def _has_content(file: Path) -> bool:
+    """Return whether the path is taken by anything but an empty file, such as `mktemp` creates."""
+    return file.exists() and not (file.is_file() and file.stat().st_size == 0)

@@ -1,6 +1,7 @@
 """The verbs that set up a host: files on disk, and a real desk at the other end of `join`."""
 
 import base64
+import os
 import subprocess
 import sys
 import threading
@@ -133,17 +134,41 @@ def contexts_in(path):
     return document["current-context"], {each["name"] for each in document["contexts"]}
 
 
-def test_a_kubeconfig_is_added_to_a_file_that_is_there(first, tmp_path):
+def test_an_existing_output_file_is_refused_unless_it_is_overwritten(first, tmp_path):
     file, _ = first
     out = tmp_path / "jo.yaml"
-    ok("kubeconfig", "--config", file, "-o", out)
+    out.touch()
+    assert f"export KUBECONFIG={out}" in ok("kubeconfig", "--config", file, "-o", out).stderr
     assert out.stat().st_mode & 0o777 == 0o600
     out.write_text(THEIRS)
-    said = ok("kubeconfig", "--config", file, "-o", out).stderr
-    assert f"export KUBECONFIG={out}" in said
-    assert contexts_in(out) == ("orchestr8", {"kind-a", "orchestr8"})
+    for who in ((), ("--viewer", "jo"), ("--admin", "jo")):  # --admin must fail before it creates a binding
+        refused = run("kubeconfig", *who, "--config", file, "-o", out)
+        assert refused.exit_code == 4 and "--force" in refused.stderr
+        assert out.read_text() == THEIRS
     ok("kubeconfig", "--config", file, "-o", out, "--force")
     assert contexts_in(out) == ("orchestr8", {"orchestr8"})
+
+
+def test_the_default_kubeconfig_is_merged_and_the_printed_command_switches(first, tmp_path):
+    file, _ = first
+    own = tmp_path / ".kube" / "config"
+    assert contexts_in(own) == ("orchestr8", {"orchestr8"}), "on a fresh host the new context is current"
+    own.write_text(THEIRS)
+    said = ok("kubeconfig", "--config", file, "-o", own, home=tmp_path).stderr
+    assert contexts_in(own) == ("kind-a", {"kind-a", "orchestr8"})
+    command = said.partition("To switch:  ")[2].splitlines()[0]
+    environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}
+    subprocess.run([sys.executable, "-m", *command.split()], env=environment, check=True)
+    assert contexts_in(own)[0] == "orchestr8"
+
+
+def test_master_init_adds_no_key_to_another_file_and_still_finishes(tmp_path):
+    theirs = tmp_path / "jo.yaml"
+    theirs.write_text(THEIRS)
+    words = ("master", "init", "--address", "10.0.0.1", "--data-dir", tmp_path / "m1", "--config", tmp_path / "m.toml")
+    result = ok(*words, "--name", "m1", "--kubeconfig", theirs, home=tmp_path)
+    assert theirs.read_text() == THEIRS
+    assert "is not your default kubeconfig" in result.stderr and "Recovery key" in result.stdout
 
 
 def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_path, monkeypatch):
@@ -155,8 +180,9 @@ def test_a_first_master_is_set_up_beside_other_clusters_and_other_settings(tmp_p
     refused = run(*words, "--address", "m1.lan", home=tmp_path)
     assert refused.exit_code == 2 and "give an IP address" in refused.stderr
     assert not (tmp_path / "master.d").exists(), "a mistake changes nothing"
-    ok(*words, "--address", "10.0.0.1", home=tmp_path)
-    assert contexts_in(b) == ("orchestr8", {"kind-a", "orchestr8"}) and not a.exists()
+    said = ok(*words, "--address", "10.0.0.1", home=tmp_path).stdout
+    assert f"orchestr8 kubectl config use-context orchestr8 --kubeconfig={b}" in said
+    assert contexts_in(b) == ("kind-a", {"kind-a", "orchestr8"}) and not a.exists()
     master_config = config.load_master(settings)
     assert (master_config.network.cluster_cidr, master_config.master.address) == ("10.80.0.0/16", "10.0.0.1")
     servers = yaml.safe_load(b.read_text())["clusters"][0]["cluster"]["extensions"][0]["extension"]["servers"]

@@ -63,20 +63,26 @@ def ours(subject: certificates.CertificateSubject | None = None, authority: ca.A
     return kubeconfig.document(authority, subject or certificates.admin(), SERVERS, NOW)
 
 
+@pytest.fixture(autouse=True)
+def default_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
+
+
 def kubectl(path: Path, *words: str) -> str:
     command = ["kubectl", "config", f"--kubeconfig={path}", *words]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
 
 
 @pytest.mark.parametrize("text", [KIND, INDENTED, BARE, COMMENT, JSON, WINDOWS, ""])
-def test_kubectl_finds_everything_that_was_there_and_ours_as_the_current_context(text: str, tmp_path: Path) -> None:
+def test_kubectl_finds_everything_that_was_there_and_keeps_its_current_context(text: str, tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(text)
     file.chmod(0o640)
     before = yaml.safe_load(text.replace("\t", " ")) or {}
     added = kubeconfig.merge_into_file(file, ours())
     after = yaml.safe_load(file.read_text())
-    assert kubectl(file, "current-context") == added.context == "orchestr8"
+    assert kubectl(file, "current-context") == added.current_context == (before.get("current-context") or "orchestr8")
+    kubectl(file, "use-context", added.context)
     assert kubectl(file, "view", "--minify", "-o", "jsonpath={.clusters[0].cluster.server}") == SERVERS[0]
     for section in ("clusters", "users", "contexts"):
         kept = [each for each in after[section] if each["name"] not in ("orchestr8", "kubernetes-admin@orchestr8")]
@@ -91,7 +97,7 @@ def test_comments_and_lines_of_others_stay(tmp_path: Path) -> None:
     file.write_text(KIND)
     kubeconfig.merge_into_file(file, ours())
     lines = file.read_text().splitlines()
-    assert [line for line in KIND.splitlines() if line not in lines] == ["current-context: kind-kind"]
+    assert [line for line in KIND.splitlines() if line not in lines] == []
 
 
 def test_a_second_time_renews_ours_and_keeps_what_the_user_chose(tmp_path: Path) -> None:
@@ -101,8 +107,10 @@ def test_a_second_time_renews_ours_and_keeps_what_the_user_chose(tmp_path: Path)
     kubectl(file, "set-context", "orchestr8", "--namespace=team")
     kubectl(file, "use-context", "kind-kind")
     size = len(yaml.safe_load(file.read_text())["users"])
-    added = kubeconfig.merge_into_file(file, ours(), switch=False)
+    added = kubeconfig.merge_into_file(file, ours())
     assert (added.context, added.is_current) == ("orchestr8", False)
+    assert kubeconfig.find_in_file(file, ours()) == kubeconfig.MergedKubeconfig(file, "orchestr8", "kind-kind")
+    assert kubeconfig.find_in_file(file, ours(authority=OTHER)) is None
     after = yaml.safe_load(file.read_text())
     assert after["current-context"] == "kind-kind" and len(after["users"]) == size
     assert next(each for each in after["contexts"] if each["name"] == "orchestr8")["context"]["namespace"] == "team"
@@ -117,6 +125,45 @@ def test_another_cluster_and_another_person_get_names_of_their_own(tmp_path: Pat
     assert len(yaml.safe_load(file.read_text())["contexts"]) == 3
 
 
+def test_the_context_is_switched_only_from_a_cluster_that_this_one_has_replaced(tmp_path: Path) -> None:
+    file = tmp_path / "config"
+    kubeconfig.merge_into_file(file, ours())
+    elsewhere = kubeconfig.document(ca.create(NOW), certificates.admin(), ["https://10.9.9.9:6443"], NOW)
+    for document in (elsewhere, ours(certificates.viewer("jo"))):
+        assert not kubeconfig.merge_into_file(file, document).is_current
+    added = kubeconfig.merge_into_file(file, ours(authority=OTHER))
+    assert (added.replaced_context, kubectl(file, "current-context")) == ("orchestr8", "orchestr8-3")
+
+
+@pytest.mark.parametrize("text", ["", BARE])
+def test_the_current_context_of_a_later_file_stays(text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = tmp_path / "config", tmp_path / "second"
+    first.write_text(text)
+    second.write_text(KIND)
+    monkeypatch.setenv("KUBECONFIG", f"{first}:{second}")
+    assert not kubeconfig.merge_into_file(first, ours()).is_current
+    assert subprocess.check_output(["kubectl", "config", "current-context"], text=True) == "kind-kind\n"
+
+
+def test_another_persons_file_gets_no_key_but_an_existing_key_is_renewed(tmp_path: Path) -> None:
+    file = tmp_path / "jo.yaml"
+    kubeconfig.merge_into_file(file, ours(certificates.viewer("jo")))
+    before = file.read_text()
+    with pytest.raises(ConfigError, match="is not your default kubeconfig"):
+        kubeconfig.merge_into_file(file, ours())
+    assert file.read_text() == before
+    kubeconfig.merge_into_file(file, ours(certificates.viewer("jo")))
+    assert file.read_text() != before
+
+
+def test_under_sudo_the_invoking_users_kubeconfig_is_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    file = Path("~daemon/.kube/config").expanduser()
+    monkeypatch.delenv("SUDO_USER", raising=False)
+    assert not kubeconfig.is_users_own(file)
+    monkeypatch.setenv("SUDO_USER", "daemon")
+    assert kubeconfig.is_users_own(file)
+
+
 @pytest.mark.parametrize("text", ["- a list", "clusters: {a: b}", "a: b: c", "{clusters: [}", "a: 1\n---\nb: 2\n"])
 def test_what_is_no_kubeconfig_is_left_alone(text: str, tmp_path: Path) -> None:
     file = tmp_path / "config"
@@ -127,7 +174,7 @@ def test_what_is_no_kubeconfig_is_left_alone(text: str, tmp_path: Path) -> None:
 
 
 def test_a_file_of_our_cluster_alone_is_forgotten_and_no_other(tmp_path: Path) -> None:
-    alone, shared, theirs = (tmp_path / name for name in ("alone", "shared", "theirs"))
+    alone, shared, theirs = (tmp_path / name for name in ("alone", "config", "theirs"))
     shared.write_text(KIND)
     theirs.write_text(KIND)
     for path in (alone, shared):
