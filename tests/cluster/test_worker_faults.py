@@ -124,6 +124,10 @@ def taints(thing: dict[str, Any]) -> list[str]:
     return [each["effect"] for each in thing.get("spec", {}).get("taints", ())]
 
 
+def is_slow(reasons: list[str]) -> bool:
+    return "RuntimeSlow" in reasons
+
+
 def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(cluster: Cluster, here: Space) -> None:
     hung, other = cluster.workers
     not_ready = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}
@@ -141,7 +145,7 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
             slow = until("it is tainted", lambda: node(cluster, hung.name), holds=taints, seconds=60)
             assert taints(slow) == ["NoSchedule"] and is_ready(slow)
             assert condition(slow, "RuntimeReady")["reason"] == "PodmanSlow"
-            assert "keeps its pods but gets no new ones" in cluster.cli("status", check=False)
+            until("status says so", lambda: [each["reason"] for each in cluster.status()["problems"]], holds=is_slow)
             cluster.cli("logs", "stays", "-n", here.name)  # needs no call to Podman
             here.create(pod("new"))
             placed = here.pod_when("new", "runs", is_live)
