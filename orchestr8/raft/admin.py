@@ -19,6 +19,7 @@ from orchestr8.errors import Conflict, NotFound, NotLeader, OutcomeUnknown, TooM
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.proposer import LeaderForwarder
 from orchestr8.raft.transport import PeerTransport
+from orchestr8.raft.waits import callers_limit
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
 PROGRESS = "raft.progress"
@@ -43,7 +44,8 @@ class LeadershipTransfer(msgspec.Struct, frozen=True):
 class RaftAdmin:
     """Report the progress of the masters, and transfer leadership.
 
-    ``transfer(avoid)`` works like ReplicatedStore.transfer_leadership.
+    ``transfer(avoid)`` works like ReplicatedStore.transfer_leadership. ``no_leader_error(consequence)`` returns the
+    error that explains why there is no leader.
     """
 
     def __init__(
@@ -52,11 +54,13 @@ class RaftAdmin:
         transport: PeerTransport,
         forwarder: LeaderForwarder,
         transfer: Callable[[Collection[str]], Awaitable[bool]],
+        no_leader_error: Callable[[str], Unavailable],
     ) -> None:
         self._driver = driver
         self._transport = transport
         self._forwarder = forwarder
         self._transfer = transfer
+        self._no_leader_error = no_leader_error
 
     def service(self) -> RpcService:
         return RpcService({PROGRESS: self._serve_progress, TRANSFER_LEADERSHIP: self._serve_transfer}, roles=(MASTERS,))
@@ -96,26 +100,33 @@ class RaftAdmin:
     async def transfer_leadership(self, to: str) -> str:
         """Transfer leadership and return the new leader.
 
-        Raise Conflict or NotFound when ``to`` cannot lead, Unavailable when nobody took over.
+        Raise Conflict or NotFound when ``to`` cannot lead, Unavailable when it did not take over, and OutcomeUnknown
+        when the leader's answer was lost.
         """
-        replica = self._driver.replica
-        while (before := replica.leader) is None:
-            await self._driver.changed.wait()
+        before = await self._wait_for_leader()
         if to == before:
             return before
         self._check(to)
-        if before == replica.me:
+        if before == self._driver.replica.me:
             await self._step_down(to)
         else:
-            # The leader may step down before it can answer. If nobody takes over, the loop below waits for a deadline.
-            with contextlib.suppress(OutcomeUnknown, Unavailable):
+            # The leader may step down before it can answer. Every other error is a refusal that the caller must see.
+            with contextlib.suppress(OutcomeUnknown, NotLeader):
                 await self._forwarder.call_leader(TRANSFER_LEADERSHIP, msgspec.to_builtins(LeadershipTransfer(to)))
-        while True:
-            # A master that loses its leader knows none for a moment.
-            leader = self._driver.replica.leader
-            if leader is not None and leader != before:
-                return leader
-            await self._driver.changed.wait()
+        leader = await self._wait_for_leader(other_than=before)
+        if to not in ("", leader):
+            raise Unavailable(f"{leader} was elected instead of {to}: try again")
+        return leader
+
+    async def _wait_for_leader(self, other_than: str | None = None) -> str:
+        replica = self._driver.replica
+        with trio.move_on_at(callers_limit().patient_until):
+            while (leader := replica.leader) is None or leader == other_than:
+                await self._driver.changed.wait()
+            return leader
+        if replica.leader is None:
+            raise self._no_leader_error("leadership was not transferred")
+        raise OutcomeUnknown(f"{replica.leader} did not confirm the transfer: check with orchestr8 master list")
 
     def _check(self, to: str) -> None:
         now = self._driver.replica.members

@@ -79,7 +79,7 @@ class ReplicatedStore:
         self.write_pauses = WritePauses(
             driver, transport, self._forwarder, lambda: self.proposer.commit(encode_command(Txn("", (), ())))
         )
-        self.admin = RaftAdmin(driver, transport, self._forwarder, self.transfer_leadership)
+        self.admin = RaftAdmin(driver, transport, self._forwarder, self.transfer_leadership, self._without_leader)
         self._tenures = LeadershipTracker(
             settings.node_id, self._serving_term, self._claim_here, self.propose, driver.changed
         )

@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.errors import Conflict, NotFound, Unavailable
+from orchestr8.errors import Conflict, NoQuorum, NotFound, Unavailable
 from orchestr8.raft.membership.members import DemoteMember
 from tests.simulation.raft.cluster import put, running
 
@@ -64,3 +64,26 @@ async def test_every_master_tells_how_far_all_are_while_there_is_a_leader(autoju
             assert progress[lost].silent_seconds is not None and progress[lost].silent_seconds > 25
         with trio.fail_after(5), pytest.raises(Unavailable):
             await cluster.stores[lost].admin.progress()
+
+
+async def test_a_follower_returns_the_refusal_of_the_leader(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        leader = await cluster.wait_leader()
+        asked, target = (name for name in cluster.members if name != leader)
+        await cluster.converge()
+        cluster.disks[target].full = True  # it stays connected, but cannot catch up
+        await cluster.propose(leader, put("missed"))
+        with trio.fail_after(60), pytest.raises(Unavailable, match=f"{target} did not take over.*{leader} still leads"):
+            await cluster.stores[asked].admin.transfer_leadership(target)
+        await cluster.kill(target)
+        with trio.fail_after(60), pytest.raises(Conflict, match=f"{target} is not connected to {leader}"):
+            await cluster.stores[asked].admin.transfer_leadership(target)
+
+
+async def test_a_transfer_without_a_quorum_says_so(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        await cluster.converge()
+        await cluster.kill("m2", "m3")
+        await trio.sleep(10)
+        with trio.fail_after(5), pytest.raises(NoQuorum, match="m1 hears none of m2, m3; leadership was not"):
+            await cluster.stores["m1"].admin.transfer_leadership("m2")
