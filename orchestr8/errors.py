@@ -35,6 +35,13 @@ class NoQuorum(Unavailable):
     code = "NoQuorum"
 
 
+class MasterReplaced(NoQuorum):
+    """Raised by a master whose cluster was recovered or restored without it. Send the request to another master.
+
+    RPC peers receive it as NoQuorum, which older versions know.
+    """
+
+
 class CertificateRefused(Unavailable):
     """Raised when the other side rejects this one's certificate, as a host with a wrong clock does.
 

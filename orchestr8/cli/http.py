@@ -1,7 +1,7 @@
 """Send requests to the API servers of a cluster, blocking.
 
-A command keeps one connection. When a server cannot be reached, the next master is tried. A request that may have been
-carried out is sent again only if it is a read.
+A command keeps one connection. When a server cannot be reached or was replaced, the next master is tried. A request that
+may have been applied is sent again only if it is a read.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import json
 import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from orchestr8 import __version__
@@ -18,8 +18,10 @@ from orchestr8.cli.failures import DENIED, Failure
 from orchestr8.cli.http_connection import HttpsConnection
 from orchestr8.client.access import Access, ssl_context, was_closed
 from orchestr8.client.failures import from_response, no_answer
-from orchestr8.errors import Unauthenticated, Unavailable
+from orchestr8.errors import MasterReplaced, Unauthenticated, Unavailable
 from orchestr8.rpc import tls_errors
+
+T = TypeVar("T")
 
 CONNECT_SECONDS = 5.0
 ANSWER_SECONDS = 60.0
@@ -64,7 +66,7 @@ class ApiClient:
         self._ssl = ssl_context(access)
         self._servers = list(dict.fromkeys(servers or access.servers))
         self._connection: HttpsConnection | None = None
-        self.passed_over = False  # whether some server could not be reached
+        self.passed_over = False  # whether some server could not be reached or was replaced
         self.masters_mark = ""  # a header of the last answer: it changes when the addresses of the masters do
 
     @property
@@ -79,19 +81,15 @@ class ApiClient:
         self, method: str, path: str, body: Any = None, *, content_type: str = JSON, accept: str = JSON
     ) -> ApiResponse:
         """Send a request; ``body`` becomes JSON unless it is bytes. Raises OutcomeUnknown if a write gets no answer."""
-        connection = self._send(method, path, body, content_type, accept)
+        connection = self._begin(method, path, body, content_type, accept)
         return ApiResponse(connection.status, self._whole_body(method, connection), _warnings(connection))
 
     def _whole_body(self, method: str, connection: HttpsConnection) -> bytes:
-        """Return the body of a success, or raise the error that it describes."""
         try:
-            data = b"".join(connection.body())
+            return b"".join(connection.body())
         except OSError as error:
             self.close()
             raise no_answer(method, self.server, error) from error
-        if connection.status >= 400:
-            raise from_response(connection.status, data)
-        return data
 
     def stream(
         self,
@@ -103,9 +101,7 @@ class ApiClient:
         body: Any = None,
     ) -> Iterator[bytes]:
         """Yield pieces of a long answer (logs, a watch) as they come. Raises Unavailable if the connection is cut."""
-        connection = self._send(method, path, body, JSON, accept)
-        if connection.status >= 400:
-            self._whole_body(method, connection)
+        connection = self._begin(method, path, body, JSON, accept)
         connection.socket.settimeout(silent_seconds)
         try:
             yield from connection.body()
@@ -131,10 +127,35 @@ class ApiClient:
         self.close()
         self._servers.append(self._servers.pop(0))
 
+    def skipping_replaced(self, attempt: Callable[[], T]) -> T:
+        """Call ``attempt`` with one server after another until it reaches a master that was not replaced."""
+        replaced: set[str] = set()
+        while True:
+            try:
+                return attempt()
+            except MasterReplaced:
+                self.masters_mark = ""  # its list of masters is obsolete
+                if self.server in replaced:
+                    raise
+                replaced.add(self.server)
+                self.passed_over = True
+                self.next_server()
+
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+
+    def _begin(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
+        """Return the connection on which a successful response begins, or raise the error that the server sent."""
+
+        def attempt() -> HttpsConnection:
+            connection = self._send(method, path, body, content_type, accept)
+            if connection.status >= 400:
+                raise from_response(connection.status, self._whole_body(method, connection))
+            return connection
+
+        return self.skipping_replaced(attempt)
 
     def _send(self, method: str, path: str, body: Any, content_type: str, accept: str) -> HttpsConnection:
         """Return the connection on which the head of the answer has come."""

@@ -39,6 +39,9 @@ class Channels:
     """Send and receive messages of numbered channels. Call ``received`` when ``fileno`` is readable."""
 
     def __init__(self, api: ApiClient, path: str) -> None:
+        api.skipping_replaced(lambda: self._connect(api, path))
+
+    def _connect(self, api: ApiClient, path: str) -> None:
         self._sock: ssl.SSLSocket = api.dial()
         self._wire = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
         self._message = bytearray()

@@ -13,6 +13,7 @@ _BY_REASON: dict[str, type[Orchestr8Error]] = {
     "Conflict": errors.Conflict,
     "Timeout": errors.OutcomeUnknown,
     "ServiceUnavailable": errors.Unavailable,
+    "MasterReplaced": errors.MasterReplaced,
     "Expired": errors.Expired,
 }
 _BY_CODE: dict[int, type[Orchestr8Error]] = {

@@ -1,7 +1,7 @@
 """Read, write and watch typed objects of a cluster, under asyncio or trio (anyio).
 
 Objects are those of ``orchestr8.api``; errors are those of ``orchestr8.errors``. Deadlines are the caller's cancel
-scopes. A master that cannot be reached is passed over for another. A write that may have been carried out is not
+scopes. A master that cannot be reached, or that was replaced, is skipped. A write that may have been applied is not
 repeated but raises OutcomeUnknown.
 """
 
@@ -25,7 +25,7 @@ from orchestr8.client.access import Access, load, ssl_context
 from orchestr8.client.connection import JSON, LOST, Connection
 from orchestr8.client.failures import from_response, from_status, no_answer
 from orchestr8.client.resources import Resource, with_query
-from orchestr8.errors import Unavailable
+from orchestr8.errors import MasterReplaced, Unavailable
 
 T = TypeVar("T", bound=Object)
 
@@ -114,22 +114,34 @@ class Client:
 
     async def request(self, method: str, path: str, body: Any = None, *, content_type: str = JSON) -> Any:
         """Send any request and return the answer's JSON, for subresources, ``/orchestr8/v1/status`` and the like."""
+        replaced: set[str] = set()
         async with self._turn:
-            if self._kept is not None and self._kept.was_closed:
-                await self.aclose()
-            for attempt in (1, 2):
-                connection = self._kept = self._kept or await self._connect()
+            while True:
                 try:
-                    code, data = await connection.ask(method, path, body, content_type)
-                    break
-                except LOST as error:
+                    return await self._request_once(method, path, body, content_type)
+                except MasterReplaced:
+                    if self._servers[0] in replaced:
+                        raise
+                    replaced.add(self._servers[0])
                     await self.aclose()
-                    if attempt == 2 or method != "GET":
-                        raise no_answer(method, self._servers[0], error) from error
-                except BaseException:
-                    self._kept = None  # cancelled in the middle of an answer
-                    await connection.drop()
-                    raise
+                    self._next_server()
+
+    async def _request_once(self, method: str, path: str, body: Any, content_type: str) -> Any:
+        if self._kept is not None and self._kept.was_closed:
+            await self.aclose()
+        for attempt in (1, 2):
+            connection = self._kept = self._kept or await self._connect()
+            try:
+                code, data = await connection.ask(method, path, body, content_type)
+                break
+            except LOST as error:
+                await self.aclose()
+                if attempt == 2 or method != "GET":
+                    raise no_answer(method, self._servers[0], error) from error
+            except BaseException:
+                self._kept = None  # cancelled in the middle of an answer
+                await connection.drop()
+                raise
         if code >= 400:
             raise from_response(code, data)
         return json.loads(data) if data else None
@@ -213,6 +225,8 @@ class Watch(Generic[T]):
                 line = await self._connection.line()
                 if line is not None:
                     event: dict[str, Any] = json.loads(line)
+                    if event["type"] == "ERROR" and isinstance(error := from_status(event["object"]), MasterReplaced):
+                        raise error
                     return event
                 await self._drop()  # the server ended the watch in good order
             except (Unavailable, *LOST):

@@ -56,7 +56,7 @@ from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.service_accounts import NodeTokenService, verify_token
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.state_lock import exclusive_state
-from orchestr8.master.store_health import record_store_events
+from orchestr8.master.store_health import record_lost_writes, record_store_events
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls
@@ -218,7 +218,7 @@ async def serve_master(
                 notifier = Notifier(deps, context.deliver, me, server, ranges)
                 routes["notifications"] = NotificationRoute(notifier).answer
                 nursery.start_soon(store.while_leading, notifier.lead)
-                nursery.start_soon(notifier.watch_quorum, lambda: status.has_quorum(store.status()))
+                nursery.start_soon(notifier.watch_quorum, lambda: status.quorum_problem(store.status()))
             if context.audit is not None:
                 nursery.start_soon(context.audit.run)
             other_files = []
@@ -234,6 +234,7 @@ async def serve_master(
             nursery.start_soon(keeper.run)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
+            nursery.start_soon(record_lost_writes, store, context.clock, context.names)
             nursery.start_soon(masters.follow, nodes.set_members)
             nursery.start_soon(run_scheduler, store, context.clock, context.names)
             nursery.start_soon(store.while_leading, leader_tasks(settings, context, keeper, store, nodes, deps))
@@ -310,6 +311,7 @@ def _api_deps(
         eviction_seconds=settings.master.eviction_seconds,
         usage_fn=nodes.usage,
         ready_fn=lambda: status.why_not_ready(store.status(), store.view()),
+        replaced_fn=store.why_replaced,
         quorum_fn=lambda: status.has_quorum(store.status()),
         staleness_fn=lambda: Staleness(
             store.node_id,

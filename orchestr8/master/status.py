@@ -26,7 +26,7 @@ from orchestr8.master.controllers.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.problems.ageing import version_skew
 from orchestr8.master.problems.listing import state_problems
-from orchestr8.master.problems.masters import Replication, master_problems, silent_seconds, state_differs
+from orchestr8.master.problems.masters import Replication, master_problems, no_quorum, silent_seconds, state_differs
 from orchestr8.master.upgrade import record
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
@@ -111,11 +111,17 @@ def master_list(raft: RaftStatus, members: Members, progress: Replication) -> di
 
 
 def has_quorum(raft: RaftStatus) -> bool:
+    if raft.replacement is not None:
+        return False
     if raft.role == "leader":
         there = [name for name in raft.voters if name == raft.node_id or name in raft.connected]
         return is_majority(len(there), len(raft.voters))
     heard = raft.last_contact_seconds
     return raft.leader in raft.connected and heard is not None and heard <= limits.LEADER_FALLBACK_SECONDS
+
+
+def quorum_problem(raft: RaftStatus) -> Problem | None:
+    return None if has_quorum(raft) else no_quorum(raft)
 
 
 def why_not_ready(raft: RaftStatus, view: View) -> str:
@@ -148,6 +154,8 @@ def state_age_seconds(
 
 def one_line(raft: RaftStatus, view: View) -> str:
     """Return the text of systemd's STATUS=: ``leading, term 7, 5/5 nodes ready``."""
+    if raft.replacement is not None:
+        return raft.replacement.message(raft.node_id)
     if not has_quorum(raft):
         return f"no quorum: this master is connected to {', '.join(raft.connected) or 'no other'}"
     nodes = view.list(Node)

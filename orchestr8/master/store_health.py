@@ -1,6 +1,7 @@
 """Describe the health of the replicated store for status, metrics and events.
 
-The leader records events about masters whose states differ, or that were started with an old copy of their disk.
+The leader records events about masters whose states differ, or that were started with an old copy of their disk. A
+master that has kept a log with lost writes records that event itself.
 """
 
 from __future__ import annotations
@@ -16,11 +17,13 @@ from orchestr8.clock import Clock
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.batches import transaction
 from orchestr8.master.events import EventReport, EventSubject, event_write
-from orchestr8.master.problems.masters import OLD_COPY_OF_DISK, STATE_DIFFERS, old_copy, state_differs
+from orchestr8.master.problems.masters import OLD_COPY_OF_DISK, STATE_DIFFERS, old_copy, state_differs, writes_lost
 from orchestr8.names import NameGenerator
 from orchestr8.raft.health.stats import BOUNDS_SECONDS, AuditStatus, RaftStatus, StaleDisk, StoreStats
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
+
+_EVENT_RETRY_SECONDS = 5.0
 
 _log = structlog.get_logger("orchestr8.master")
 
@@ -157,3 +160,22 @@ async def record_store_events(store: ReplicatedStore, clock: Clock, names: NameG
             nursery.start_soon(old_copies, leadership)
 
     await store.while_leading(work)
+
+
+async def record_lost_writes(store: ReplicatedStore, clock: Clock, names: NameGenerator) -> None:
+    """Record an event, and renew it before it expires, for as long as this master has a kept log."""
+    problem = writes_lost(store.node_id)
+    report = EventReport(_master(store.node_id), "Warning", problem.reason, problem.text())
+    while store.kept_logs.exist:
+        pause_seconds = _EVENT_RETRY_SECONDS
+        try:
+            await store.read_barrier()
+            step = event_write(
+                store.view(), report, component="raft", host=store.node_id, now=clock.now(), uid=names.uid()
+            )
+            if step is not None:
+                await store.propose(transaction(names.uid(), [step]))
+                pause_seconds = limits.EVENT_KEEP_SECONDS / 2
+        except Orchestr8Error as error:
+            _log.warning("could not write the event", reason=error.message)
+        await trio.sleep(pause_seconds)

@@ -31,6 +31,7 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import Members, RaftSettings
+from orchestr8.raft.membership.replaced import load_replacement, save_replacement
 from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
@@ -79,9 +80,11 @@ async def open_store(
         replica.restore_commit_index(await _load_commit_index(disk, recovered.founding))
     driver = Driver(replica, disk, recovered.snapshot)
     transport = PeerTransport(me, settings.members, network, driver, replica, random)
+    transport.replacement = await load_replacement(disk, replica.members.epoch)
     driver.send, driver.flush = transport.send, transport.flush
     driver.send_snapshot = snapshots.SnapshotSender(driver.snapshots, transport, driver.wake).start
     store = ReplicatedStore(settings, driver, transport, clock)
+    await store.kept_logs.refresh()
     service.include(
         RpcService(
             methods={
@@ -105,6 +108,7 @@ async def open_store(
     service.include(store.admin.service())
     service.include(store.write_pauses.service())
     service.include(store.stale_disks.service())
+    service.include(store.longer_log.service())
     service.include(
         rejoin.RejoinService(lambda: not replica.journal.is_pristine, store.members, store.change_members).service()
     )
@@ -114,6 +118,7 @@ async def open_store(
         nursery.start_soon(transport.run)
         nursery.start_soon(store.run)
         nursery.start_soon(_come_back, settings, network, disk, random, driver, transport)
+        nursery.start_soon(_record_replacement, me, disk, transport)
         try:
             yield store
         finally:
@@ -173,6 +178,18 @@ async def _come_back(
                 await foundings.prepare(disk, founding)
                 raise foundings.ReopenStore(f"{me} continues in the epoch of {peer}")
         await trio.sleep_until(next_tick(_SUPERSEDED_SECONDS))
+
+
+async def _record_replacement(me: str, disk: Disk, transport: PeerTransport) -> None:
+    """Wait until this master turns out to be replaced, and record that on its disk."""
+    await transport.replacement_found.wait()
+    assert transport.replacement is not None
+    _log.error("this master serves no clients", reason=transport.replacement.message(me))
+    while True:
+        with contextlib.suppress(OSError):  # the disk may be full
+            await save_replacement(disk, transport.replacement)
+            return
+        await trio.sleep(_SUPERSEDED_SECONDS)
 
 
 def encode_commit_index(founding: Founding, index: int) -> bytes:

@@ -19,6 +19,7 @@ from orchestr8 import limits
 from orchestr8.clock import Clock
 from orchestr8.errors import (
     DeadlineExceeded,
+    MasterReplaced,
     NotFound,
     NotLeader,
     OlderMasters,
@@ -33,6 +34,8 @@ from orchestr8.raft.core.quorum import no_leader_error
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.health import audit, feature_level, stats
 from orchestr8.raft.health.disk_reserve import DiskReserve
+from orchestr8.raft.health.kept_logs import KeptLogs
+from orchestr8.raft.health.longer_log import LongerLogFinder
 from orchestr8.raft.health.stale_disks import StaleDisks
 from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.leadership import Leadership, LeadershipTracker
@@ -64,6 +67,8 @@ class ReplicatedStore:
         self._transport = transport
         self.auditor = audit.StateAuditor(settings.node_id, driver, transport)
         self.stale_disks = StaleDisks(settings.node_id, driver, transport)
+        self.kept_logs = KeptLogs(driver.disk)
+        self.longer_log = LongerLogFinder(driver, transport)
         self._waits = Waits(self._has_leader)
         self.proposer = LocalProposer(settings.node_id, driver, transport, self._waits)
         self.disk_reserve = DiskReserve(settings.node_id, driver, transport, self.transfer_leadership)
@@ -244,6 +249,11 @@ class ReplicatedStore:
         """Return the names of the other masters that this one is connected to."""
         return self._driver.replica.connected
 
+    def why_replaced(self) -> str:
+        """Return the message for clients if the cluster was recovered or restored without this master, else ""."""
+        replacement = self._transport.replacement
+        return "" if replacement is None else replacement.message(self.node_id)
+
     def members(self) -> Members:
         """Return the members that the newest entry of the local log names."""
         return self._driver.replica.members
@@ -295,6 +305,8 @@ class ReplicatedStore:
             stats=stats.collect(self._driver, self.disk_reserve, self._sync_latency, now),
             audit=self.auditor.status(),
             stale_disks=self.stale_disks.status(),
+            has_kept_log=self.kept_logs.exist,
+            longer_log=self.longer_log.find(),
             now=now,
         )
 
@@ -310,6 +322,8 @@ class ReplicatedStore:
             nursery.start_soon(self.disk_reserve.run)
             nursery.start_soon(self.feature_level.run)
             nursery.start_soon(self.stale_disks.run)
+            nursery.start_soon(self.kept_logs.run)
+            nursery.start_soon(self.longer_log.run)
 
     def _refusal(self, command: bytes) -> Result | None:
         level = self._driver.replica.state.level
@@ -340,10 +354,14 @@ class ReplicatedStore:
         self._forwarder.leader_changed()
 
     def _without_leader(self, consequence: str) -> Unavailable:
+        if reason := self.why_replaced():
+            return MasterReplaced(reason)
         # Without a leader masters keep asking each other for votes, so a silent one is down or cut off.
         since = trio.current_time() - limits.LEADER_FALLBACK_SECONDS
         heard = {peer for peer, at in self._driver.replica.last_heard_at.items() if at >= since}
-        return no_leader_error(self._settings.node_id, self._driver.replica.members.voters, heard, consequence)
+        if longer_log := self.longer_log.find():
+            heard.add(longer_log)  # a learner receives no vote requests
+        return no_leader_error(self.node_id, self._driver.replica.members.voters, heard, consequence, longer_log)
 
     def _has_leader(self) -> bool:
         """Tell whether this master leads, or has heard its leader a moment ago."""

@@ -35,8 +35,9 @@ from orchestr8.errors import (
 from orchestr8.raft.core import messages
 from orchestr8.raft.core.durability import LogEnd, LogEnds
 from orchestr8.raft.core.messages import Message
-from orchestr8.raft.membership.hello import Hello, check_feature_level, check_membership
+from orchestr8.raft.membership.hello import Hello, check_feature_level, check_membership, refusing_epoch
 from orchestr8.raft.membership.members import Members, members_to_contact
+from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.peer_sender import PeerInbox, PeerSender
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import Network
@@ -55,6 +56,7 @@ class LocalMembership(Protocol):
     """Describe what this master knows of itself and the members: the replica."""
 
     id: str
+    may_have_lost_data: bool
 
     @property
     def members(self) -> Members: ...
@@ -91,7 +93,9 @@ class PeerTransport:
         # Gets the name of a peer, and the end of the local log as that peer remembers it.
         self.on_log_end_reported: Callable[[str, LogEnd], None] = lambda _peer, _end: None
         self.refusal_reasons: dict[str, str] = {}  # why peers do not let this master take part
-        self.superseded_by: set[str] = set()  # peers of a later epoch
+        self.superseded_by: set[str] = set()  # peers that offer this master a fresh copy, or are of a later epoch
+        self.replacement: Replacement | None = None  # set once a peer of a later epoch is known
+        self.replacement_found = trio.Event()
         self.versions = {me: __version__}  # of the masters' programs, as far as known
         self.own_address = hints[me]
         self.level = kinds.LEVEL  # the feature level that this master knows
@@ -163,7 +167,8 @@ class PeerTransport:
 
     def send(self, peer: str, message: Message) -> None:
         sender = self._senders.get(peer)
-        if sender is not None:
+        # Replaced masters that return together must not elect a leader: its writes would be lost when they rejoin.
+        if sender is not None and self.replacement is None:
             sender.put(message)
 
     def flush(self) -> None:
@@ -214,7 +219,7 @@ class PeerTransport:
         if MASTERS not in peer.roles or name == self._me:
             raise Forbidden(f"{peer.name or peer.address} is not a member of this store")
         if hello.members.epoch > self._membership.members.epoch:
-            self.superseded_by.add(name)
+            self._note_superseded(name, hello.members.epoch)
         membership = self._membership
         known = (membership.members, membership.members_index)
         check_membership(self._me, *known, name, hello, membership.committed_members, leads=membership.leads)
@@ -296,12 +301,20 @@ class PeerTransport:
                 except Orchestr8Error as error:
                     self._note_refusal(sender.name, error)
                     if isinstance(error, Superseded):
-                        self.superseded_by.add(sender.name)
+                        self._note_superseded(sender.name, refusing_epoch(error))
                     if attempt + 1 >= len(addresses):
                         pause = _REFUSED_SECONDS
                 attempt = (attempt + 1) % max(1, len(addresses))
                 await sender.pause(pause)
                 pause = min(2 * pause, _DIAL_SECONDS_MAX)
+
+    def _note_superseded(self, peer: str, epoch: int) -> None:
+        self.superseded_by.add(peer)
+        # A master with an empty directory is joining: it has no state that could be obsolete.
+        is_obsolete = epoch > self._membership.members.epoch and not self._membership.may_have_lost_data
+        if is_obsolete and self.replacement is None:
+            self.replacement = Replacement(peer, epoch)
+            self.replacement_found.set()
 
     def _note_refusal(self, peer: str, error: Orchestr8Error) -> None:
         if error.message != self.refusal_reasons.get(peer):

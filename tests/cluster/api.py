@@ -44,6 +44,10 @@ class Refused(Exception):
         self.code = code
 
 
+class Replaced(Refused):
+    """The master was replaced, so another master must be asked."""
+
+
 class Unreachable(Exception):
     """No master answered."""
 
@@ -127,7 +131,7 @@ class Api:
         for server in list(self._servers):
             try:
                 return self._ask(server, request, kept)
-            except (OSError, http.client.HTTPException) as error:
+            except (OSError, http.client.HTTPException, Replaced) as error:
                 errors.append(f"{server}: {error!r}")
                 self._servers.remove(server)
                 self._servers.append(server)
@@ -154,7 +158,8 @@ class Api:
             raise Refused(answer.status, text.decode())  # how kube-apiserver speaks of a group it does not know yet
         value: dict[str, Any] = json.loads(text) if text else {}
         if answer.status >= 300:
-            raise Refused(answer.status, value.get("message", ""))
+            kind = Replaced if value.get("reason") == "MasterReplaced" else Refused
+            raise kind(answer.status, value.get("message", ""))
         return value
 
 

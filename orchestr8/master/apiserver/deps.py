@@ -134,6 +134,7 @@ class ApiDeps:
     - ``cluster_cidr`` and ``service_cidr`` look like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns the reason why this master may not serve, or "".
+    - ``replaced_fn`` returns the message for clients if this master was replaced by a recovery or a restore, or "".
     - ``staleness_fn`` tells how old this master's state may be, ``quorum_fn`` whether anything can be written.
     - ``dashboard_fn`` answers below /ui, to everybody.
     - ``store_metrics_fn`` returns Prometheus text about the store; ``usage_fn`` returns what each node uses.
@@ -156,6 +157,7 @@ class ApiDeps:
     node_port_range: str = "30000-32767"
     eviction_seconds: int = EVICTION_SECONDS
     ready_fn: Callable[[], str] = field(default=lambda: "")
+    replaced_fn: Callable[[], str] = field(default=str)
     is_master: Callable[[str], bool] = field(default=lambda name: True)
     staleness_fn: Callable[[], Staleness] = field(default=lambda: Staleness("", 0.0))
     quorum_fn: Callable[[], bool] = field(default=lambda: True)

@@ -6,6 +6,7 @@ clients send requests again: one that triggers a bug must not be able to stop on
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import cached_property, partial
@@ -18,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, Unauthenticated
+from orchestr8.errors import DeadlineExceeded, MasterReplaced, NotFound, Orchestr8Error, Unauthenticated
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
@@ -74,6 +75,7 @@ from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.audit_log import audit_entry, is_recorded
 
 _READS = ("get", "list", "watch")
+_PROCESS_PATHS = ("/healthz", "/livez", "/metrics")  # a replaced master still answers these
 _ON_COLLECTIONS = ("list", "deletecollection")
 
 
@@ -108,6 +110,7 @@ class ApiHandler:
         target: ResourceTarget | None = None
         run = _at_once if inner else self._executor.run
         try:
+            self._refuse_if_replaced(request)
             with RequestDeadline():
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
@@ -155,7 +158,23 @@ class ApiHandler:
 
         Return whether to drop it: no path that is open to strangers needs one, and theirs would take users' room.
         """
+        return bool(self._deps.replaced_fn()) or self._is_anonymous(request)
+
+    def _is_anonymous(self, request: Request) -> bool:
         return authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust).user == ANONYMOUS
+
+    def _refuse_if_replaced(self, request: Request) -> None:
+        """Send the client to another master if this master's state is obsolete.
+
+        This comes before authentication, because the obsolete state does not know accounts that were created since.
+        """
+        reason = self._deps.replaced_fn()
+        if not reason or request.path in _PROCESS_PATHS:
+            return
+        with contextlib.suppress(Unauthenticated):
+            if not self._is_anonymous(request):
+                raise MasterReplaced(reason)
+        raise MasterReplaced("this master was replaced: use another master")
 
     async def _path(self, request: Request) -> AnyResponse:
         if self._deps.dashboard_fn is not None and is_dashboard_path(request.path):
@@ -230,6 +249,7 @@ class ApiHandler:
 
         It does not matter that its token has expired in the meantime.
         """
+        self._refuse_if_replaced(request)
         deps, view = self._deps, self._deps.store.view()
         identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master, deps.trust)
         identity = impersonate(identity, request.headers, view)

@@ -71,6 +71,8 @@ def status_of(error: Orchestr8Error, about: StatusSubject = NO_SUBJECT) -> Statu
     """Return the Status for ``error``; an error without a row in the table is an InternalError."""
     if isinstance(error, HttpError):
         code, reason = error.status, error.reason
+    elif isinstance(error, errors.MasterReplaced):
+        code, reason = 503, "MasterReplaced"
     else:
         code, reason = _BY_CODE.get(error.code, (500, "InternalError"))
     causes: tuple[StatusCause, ...] = ()

@@ -26,7 +26,6 @@ from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
-from orchestr8.master.problems.masters import no_quorum
 from orchestr8.problems import FAILURE, Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
@@ -89,15 +88,18 @@ class Notifier:
 
         await self._run(problems, leadership)
 
-    async def watch_quorum(self, has_quorum: Callable[[], bool]) -> None:
+    async def watch_quorum(self, quorum_problem: Callable[[], Problem | None]) -> None:
         """Tell when this master has no quorum, until cancelled."""
         since: dt.datetime | None = None
 
         async def problems() -> Mapping[str, Problem]:
             nonlocal since
-            since = None if has_quorum() else since or self._deps.clock.now()
-            problem = msgspec.structs.replace(no_quorum(), hurts=f"master {self.me}", since=since)
-            return {problem.id: problem} if since is not None else {}
+            if (problem := quorum_problem()) is None:
+                since = None
+                return {}
+            since = since or self._deps.clock.now()
+            problem = msgspec.structs.replace(problem, hurts=f"master {self.me}", since=since)
+            return {problem.id: problem}
 
         await self._run(problems, None)
 

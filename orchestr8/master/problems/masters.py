@@ -8,8 +8,10 @@ from orchestr8 import limits
 from orchestr8.doctor.host_checks import slow_disk, wanted_free_bytes
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem, Severity
 from orchestr8.raft.admin import FollowerProgress
+from orchestr8.raft.core.quorum import RECOVER_COMMAND, recovery_host
 from orchestr8.raft.health.audit import REMEDY
 from orchestr8.raft.health.stats import AuditStatus, RaftStatus, StaleDisk
+from orchestr8.raft.membership.founding import KEPT
 from orchestr8.raft.membership.members import INVITED, Members
 
 Replication = Mapping[str, FollowerProgress] | None
@@ -22,7 +24,7 @@ _FREE_SPACE = "du -x -d3 -h /var | sort -h | tail  # free space on the disk of i
 def master_problems(raft: RaftStatus, members: Members, progress: Replication, quorum: bool) -> Iterator[Problem]:
     """Yield the problems, but for ``state_differs``. ``progress``: what the leader sees, None if it was not reached."""
     if not quorum:
-        yield no_quorum()
+        yield no_quorum(raft)
     for peer, why in sorted(raft.refusal_reasons.items()):
         cause = f"{raft.node_id} and {peer} do not work together: {why}"
         yield _of_cluster("MastersDisagree", cause, "orchestr8 master list", FAILURE)
@@ -45,10 +47,14 @@ def silent_seconds(problem: Problem, raft: RaftStatus, progress: Replication) ->
     return (raft.last_contact_seconds or 0.0) if problem.reason == "NoQuorum" else 0.0
 
 
-def no_quorum() -> Problem:
+def no_quorum(raft: RaftStatus) -> Problem:
+    """Describe why this master has no quorum."""
+    me = raft.node_id
+    if raft.replacement is not None:
+        return _of_master(me, "MasterReplaced", raft.replacement.cause(me), raft.replacement.remedy(me), FAILURE)
     remedy = (
-        "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on the one that"
-        " is left: systemctl stop orchestr8-master && orchestr8 master recover"
+        "start the missing masters (systemctl start orchestr8-master); if they are lost for good, on"
+        f" {recovery_host(me, raft.longer_log)}: {RECOVER_COMMAND}"
     )
     return _of_cluster("NoQuorum", "no quorum: what is shown may be old and nothing can be changed", remedy, FAILURE)
 
@@ -74,6 +80,8 @@ def store_problems(raft: RaftStatus) -> Iterator[Problem]:
 def disk_problems(raft: RaftStatus) -> Iterator[Problem]:
     """Yield what only this master knows of its disk."""
     me = raft.node_id
+    if raft.has_kept_log:
+        yield writes_lost(me)
     if raft.disk_error:
         cause = f"master {me} cannot write its journal: {raft.disk_error}"
         yield _of_master(me, "DiskNotWritable", cause, _FREE_SPACE, FAILURE, there=True)
@@ -99,6 +107,16 @@ def old_copy(copy: StaleDisk) -> Problem:
     )
     remedy = "Never put back a snapshot of a master's host: remove the master and add it anew"
     return _of_master(copy.name, OLD_COPY_OF_DISK, cause, remedy)
+
+
+def writes_lost(name: str) -> Problem:
+    """Describe a master that has kept a log with acknowledged writes that the other masters have lost."""
+    cause = (
+        f"master {name} has acknowledged writes that the cluster lost when other masters were started from old copies"
+        f" of their disks; its former log is kept as raft/{KEPT}* in its state directory"
+    )
+    remedy = f"apply the lost changes again or restore a backup, then move raft/{KEPT}* out of the state directory"
+    return _of_master(name, "WritesLost", cause, remedy, FAILURE, there=True)
 
 
 def state_differs(audit: AuditStatus) -> Problem:

@@ -13,7 +13,7 @@ import trio
 
 from orchestr8.raft.files.disk import UNFINISHED, Disk, DiskSpace
 
-_NOT_ENCRYPTED = ("node-id", "founding", "distrusted", "committed", "reserve")  # these hold no objects
+_NOT_ENCRYPTED = ("node-id", "founding", "distrusted", "committed", "reserve", "replaced")  # these hold no objects
 _COPY = f"copy{UNFINISHED}"
 _PIECE_BYTES = 1 << 20
 _TRAILING_ZEROS_MAX = 16

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.health.disk_reserve import DiskReserve
+from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.transport import PeerTransport
 
 
@@ -47,6 +48,9 @@ class RaftStatus:
     acknowledged since then may be missing here. It is None if that never happened since the start. ``role`` is leader,
     candidate, follower, learner or removed. ``members`` maps names to addresses, ``refusal_reasons`` says why a peer
     does not let this master take part, and ``versions`` has the masters' program versions as far as known.
+
+    ``has_kept_log``: this master's disk holds acknowledged writes that the cluster has lost. ``longer_log`` names a
+    connected master with a longer log while there is no leader. ``replacement`` is set if this master was replaced.
     """
 
     node_id: str
@@ -71,6 +75,9 @@ class RaftStatus:
     audit: AuditStatus | None = None
     stats: StoreStats | None = None
     stale_disks: tuple[StaleDisk, ...] = ()
+    has_kept_log: bool = False
+    longer_log: str = ""
+    replacement: Replacement | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +165,8 @@ def raft_status(
     stats: StoreStats,
     audit: AuditStatus | None,
     stale_disks: tuple[StaleDisk, ...],
+    has_kept_log: bool,
+    longer_log: str,
     now: float,
 ) -> RaftStatus:
     """Return what this master reports of itself."""
@@ -185,4 +194,7 @@ def raft_status(
         stats=stats,
         versions=dict(transport.versions),
         stale_disks=stale_disks,
+        has_kept_log=has_kept_log,
+        longer_log=longer_log,
+        replacement=transport.replacement,
     )

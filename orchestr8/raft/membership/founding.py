@@ -23,6 +23,7 @@ from orchestr8.raft.files import journal as journals
 from orchestr8.raft.files import snapshot
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.membership.members import Member, Members
+from orchestr8.raft.membership.replaced import REPLACED
 from orchestr8.store.state import State
 
 _log = structlog.get_logger("orchestr8.raft")
@@ -30,6 +31,7 @@ _log = structlog.get_logger("orchestr8.raft")
 IDENTITY = "node-id"
 FOUNDING = "founding"
 DISTRUSTED = "distrusted"
+_RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED)  # these are set aside together with the log
 _NEXT = "founding.next"
 _NEXT_SNAPSHOT = "next-snapshot"
 ASIDE = "aside-"
@@ -114,7 +116,7 @@ async def complete(disk: Disk, me: str) -> None:
             aside = f"{KEPT}{founding.id}-"
             _log.error("the log with writes that the other masters have lost is kept", files=f"{aside}*")
         for name in sorted(names, key=DISTRUSTED.__eq__):  # the reason goes last, as a power cut may come in between
-            if name in (IDENTITY, FOUNDING, DISTRUSTED) or name.startswith((journals.PREFIX, snapshot.PREFIX)):
+            if name in _RECORDS or name.startswith((journals.PREFIX, snapshot.PREFIX)):
                 await disk.rename(name, aside + name)
         name, data = journals.Journal(founding.index, founding.term).next_segment()
         await disk.replace(name, [data])

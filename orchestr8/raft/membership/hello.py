@@ -8,6 +8,8 @@ nothing are founders. Everything here is pure.
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
 from orchestr8.errors import Forbidden, Superseded
@@ -37,6 +39,15 @@ def check_feature_level(me: str, level: int, peer: str, known: int) -> None:
         raise Forbidden(
             f"{peer} runs an older version, which does not know every kind of object that {me} holds: upgrade {peer}"
         )
+
+
+def refusing_epoch(refusal: Superseded) -> int:
+    """Return the epoch of the peer that refused this master, or 0 if the refusal is not about epochs.
+
+    Released masters state their epoch only in the text, so ``check_membership`` must keep its wording.
+    """
+    match = re.match(r"\S+ is of epoch (\d+),", refusal.message)
+    return int(match[1]) if match else 0
 
 
 def check_membership(

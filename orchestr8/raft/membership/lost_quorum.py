@@ -19,6 +19,7 @@ from orchestr8.raft.files.log import REGULAR_ENTRY
 from orchestr8.raft.files.recovery import recover
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.members import INVITED, Member, Members, founding_members
+from orchestr8.raft.membership.replaced import REPLACED, load_replacement
 from orchestr8.store.state import State
 
 
@@ -38,11 +39,18 @@ async def read_surviving_copy(disk: Disk, me: str, addresses: Mapping[str, str])
 
     Nothing of value is changed.
 
-    Raise CorruptState for unreliable files, ConfigError for an empty folder or that of another master.
+    Raise CorruptState for unreliable files, ConfigError for an empty folder or that of another master, and Conflict if
+    this master was replaced.
     """
     recovered = await recover(disk, me, founding_members(addresses))
     if recovered.is_blank:
         raise ConfigError("this host holds no copy of the store: run it on a master that does, or restore a backup")
+    if replacement := await load_replacement(disk, recovered.journal.members.newest.epoch):
+        raise Conflict(
+            f"{replacement.message(me)}. Nothing was changed, because a second recovery would create a second cluster."
+            f" If the newer cluster is lost for good and has no backup, delete raft/{REPLACED} in this master's state"
+            " directory and try again"
+        )
     for command, index, _ in recovered.journal[:]:
         if index > recovered.applied_index and command[:1] == REGULAR_ENTRY:
             recovered.state.apply(command[1:])

@@ -226,6 +226,8 @@ class Observer(threading.Thread):
                     connection.close()
                 connection = None
                 continue
+            if status.get("reason") == "MasterReplaced":
+                continue
             seen = (status["answeredBy"], status["term"], status["leader"], status.get("claim"))
             if seen != last:
                 last = seen

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from tests.cluster.api import until
+import pytest
+
+from tests.cluster.api import Unreachable, until
 from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS, FaultyMasters
@@ -59,6 +61,13 @@ def test_a_survivor_founds_the_cluster_anew_and_the_others_come_back(
                 "the old member is refused", lambda: masters.log(returning), holds=lambda said: "peer refused" in said
             )
             load.wait_for_writes()
+            replaced = f"master {returning} was replaced"
+            with pytest.raises(Unreachable, match=replaced):
+                masters.api.at(lab[returning].ip).get(_STATUS)
+            masters.kill(returning, "master")
+            refused = lab[returning].run([ORCHESTR8, "master", "recover", "--yes", "--force"], check=False)
+            assert refused.returncode == 4 and replaced in refused.stderr
+            masters.start_master(returning)
             for name in (wiped, returning):
                 masters.cli("master", "add", name, lab[name].ip)
             masters.start_master(wiped)

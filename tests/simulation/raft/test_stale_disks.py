@@ -83,6 +83,7 @@ async def test_a_log_with_writes_that_the_others_lost_is_kept_whole(autojump_clo
         await trio.sleep(5)
         await cluster.converge()
         assert [_writes(cluster, name) for name in cluster.members] == [6] * 3
+        assert [name for name, store in cluster.stores.items() if store.status().has_kept_log] == [newest]
         kept = {name: data for name, data in cluster.disks[newest].files.items() if name.startswith(KEPT)}
         journals = [name for name in held if name.startswith(PREFIX)]
         assert journals

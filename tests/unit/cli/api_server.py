@@ -128,6 +128,14 @@ class ApiServer:
         }
 
 
+class ReplacedMaster(ApiServer):
+    """Refuse every request, as a master does after the cluster was recovered without it."""
+
+    def answer(self, method: str, target: str, body: Any, content_type: str, accept: str) -> tuple[int, Any]:
+        self.requests.append((method, target, body))
+        return 503, _status(503, "MasterReplaced", "master m2 was replaced")
+
+
 def _status(code: int, reason: str, message: str) -> dict[str, Any]:
     return {"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": message}
 
@@ -152,7 +160,8 @@ def serving(api: ApiServer) -> Iterator[str]:
         protocol_version = "HTTP/1.1"
 
         def _serve(self) -> None:
-            if self.headers.get("Upgrade") == "websocket" and ("GET", urlsplit(self.path).path) not in api.canned:
+            is_refused = isinstance(api, ReplacedMaster) or ("GET", urlsplit(self.path).path) in api.canned
+            if self.headers.get("Upgrade") == "websocket" and not is_refused:
                 self._talk()
                 return
             length = int(self.headers.get("Content-Length") or 0)

@@ -20,6 +20,7 @@ from orchestr8.raft.files.recovery import recover
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import founding_members
+from orchestr8.raft.membership.replaced import REPLACED, Replacement, save_replacement
 from orchestr8.store.command import encode_batch
 from orchestr8.store.state import State
 from tests.ports import free_port
@@ -138,6 +139,20 @@ def test_a_lost_master_that_answers_is_not_lost(host: Host, monkeypatch: pytest.
     assert result.exit_code == 4 and "m3 (192.0.2.3:7443) answers" in result.stderr
     assert host.members() == BEFORE
     assert host("--yes", "--force").exit_code == 0
+
+
+def test_a_replaced_master_refuses_until_its_record_is_deleted(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def record() -> None:
+        async with FolderDisk(host.data / "raft") as disk:
+            await save_replacement(disk, Replacement("m2", 1))
+
+    monkeypatch.setattr(verb, "reachable_masters", lambda addresses: [])
+    trio.run(record)
+    result = host("--yes", "--force")
+    assert result.exit_code == 4 and "master m1 was replaced" in result.stderr and "master add m1" in result.stderr
+    assert host.members() == BEFORE
+    (host.data / "raft" / REPLACED).unlink()
+    assert host("--yes").exit_code == 0
 
 
 def test_a_host_without_a_copy_is_told_so(host: Host) -> None:

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from orchestr8.cli.http import ApiClient
+from orchestr8.cli.websocket import Channels
+from orchestr8.client.access import load
 from tests.unit.cli import api_server
 from tests.unit.cli.conftest import Cli, write_kubeconfig
 from tests.unit.cli.test_exec import ended
@@ -67,3 +72,26 @@ def test_they_are_learnt_as_well_after_files_were_copied(cli, api, tmp_path) -> 
     api.shell = lambda heard: [ended()] if "stdin" not in api.requests[-1][1] or heard[-1:] == [b"\xff\x00"] else []
     cli.ok(f"cp {tmp_path}/file web-1:/tmp/")
     assert asked(api) == 1
+
+
+@pytest.mark.parametrize("kind", ["write", "stream", "websocket"])
+def test_a_replaced_master_is_skipped(api: api_server.ApiServer, tmp_path, kind: str) -> None:
+    replaced, path = api_server.ReplacedMaster(), "/api/v1/namespaces/default/pods"
+    api.shell = lambda heard: []
+    with api_server.serving(replaced) as old, api_server.serving(api) as working:
+        client = ApiClient(load([write_kubeconfig(tmp_path / "config", [old, working])]))
+        if kind == "write":
+            assert client.request("POST", path, {"metadata": {"name": "p"}}).code == 201
+        elif kind == "stream":
+            assert json.loads(b"".join(client.stream(path)))["kind"] == "List"
+        else:
+            Channels(client, f"{path}/p/exec").close()
+        client.close()
+    assert (len(replaced.requests), len(api.requests), client.server) == (1, 1, working)
+
+
+def test_a_replaced_master_is_reported_if_no_other_master_answers(tmp_path) -> None:
+    replaced = api_server.ReplacedMaster()
+    with api_server.serving(replaced) as old:
+        result = Cli(replaced, write_kubeconfig(tmp_path / "config", [old, "https://127.0.0.1:1"]), tmp_path)("status")
+    assert result.exit_code == 6 and "master m2 was replaced" in result.stderr

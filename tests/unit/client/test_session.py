@@ -11,7 +11,7 @@ from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.client.access import Access, load
 from orchestr8.client.connection import Connection
 from orchestr8.client.session import open_client
-from orchestr8.errors import Conflict, Expired, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import Conflict, Expired, MasterReplaced, NotFound, OutcomeUnknown, Unavailable
 from tests.unit.cli import api_server
 from tests.unit.cli.conftest import write_kubeconfig
 
@@ -155,3 +155,17 @@ async def test_the_clients_of_a_lost_master_spread_over_the_others() -> None:
                 await client.list(Pod)
         orders.add("".join(re.findall(r"https://127\.0\.0\.(\d)", refused.value.message)))
     assert orders == {"123", "132"}
+
+
+async def test_a_replaced_master_is_skipped_and_reported_only_if_no_other_master_answers(api, tmp_path):
+    replaced = api_server.ReplacedMaster()
+    with api_server.serving(replaced) as old:
+        with api_server.serving(api) as working:
+            access = load([write_kubeconfig(tmp_path / "config", [old, working])])
+            async with open_client(access) as client:
+                await client.create(pod("a"))
+                assert (await client.get(Pod, "default", "a")).metadata.name == "a"
+        assert len(replaced.requests) == 1
+        async with open_client(access) as client:
+            with pytest.raises(MasterReplaced, match="master m2 was replaced"):
+                await client.create(pod("b"))

@@ -13,6 +13,7 @@ from orchestr8.master import store_health
 from orchestr8.master.problems.masters import STATE_DIFFERS, store_problems
 from orchestr8.master.status import cluster_status
 from orchestr8.raft.health.stats import AuditStatus, StaleDisk, StoreStats
+from orchestr8.raft.membership.founding import KEPT
 from tests.simulation.cluster.world import world_of
 from tests.unit.master.test_status import DIFFERS, LEADER, MEMBERS, holding
 
@@ -131,3 +132,28 @@ async def test_the_leader_writes_an_event_about_the_odd_one(autojump_clock: obje
                 await trio.sleep(1.0)
         (event,) = (event for event in leader.view().list(Event) if event.reason == STATE_DIFFERS)
         assert event.involved_object.name == odd.node_id and event.type == "Warning"
+
+
+async def test_every_master_reports_a_kept_log_for_as_long_as_it_exists(
+    autojump_clock: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "EVENT_KEEP_SECONDS", 60)
+    async with world_of(seed=3, masters=3, workers=0) as world:
+
+        async def reported() -> list[list[str]]:
+            statuses = [await deps.status_fn() for deps in world.api()]
+            return [[each["hurts"] for each in one["problems"] if each["reason"] == "WritesLost"] for one in statuses]
+
+        await trio.sleep(10)
+        assert await reported() == [[]] * 3
+        holder = world.masters["m2"]
+        await holder.kill()
+        await holder.disk.replace(f"{KEPT}1-wal-1", [b"log"])
+        await holder.start()
+        await trio.sleep(80)
+        assert await reported() == [["master m2"]] * 3
+        (event,) = (each for each in world.stores()[0].view().list(Event) if each.reason == "WritesLost")
+        assert (event.involved_object.name, event.type, event.count) == ("m2", "Warning", 3)
+        await holder.disk.remove(f"{KEPT}1-wal-1")
+        await trio.sleep(10)
+        assert await reported() == [[]] * 3

@@ -10,10 +10,12 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.errors import ConfigError, Conflict, NotFound
+from orchestr8.errors import ConfigError, Conflict, MasterReplaced, NoQuorum, NotFound
+from orchestr8.master.status import one_line, quorum_problem
 from orchestr8.raft.files.disk import SyncFailed
 from orchestr8.raft.membership.lost_quorum import check_lost, continue_as_only_voter, read_surviving_copy
-from orchestr8.raft.membership.members import AddMember
+from orchestr8.raft.membership.members import AddMember, DemoteMember
+from orchestr8.raft.membership.replaced import REPLACED
 from tests.simulation.raft.cluster import Cluster, put, running
 from tests.simulation.raft.disk import SimDisk
 
@@ -60,6 +62,57 @@ async def test_old_members_that_come_back_are_refused_and_disturb_nobody(autojum
         now = cluster.stores["m1"].status()
         assert (now.term, now.leader) == (before.term, "m1")
         assert await cluster.propose("m1", put("after"))
+
+
+async def test_replaced_masters_say_so_form_no_quorum_and_refuse_a_second_recovery(autojump_clock: MockClock) -> None:
+    async with running() as cluster:
+        await survived_by_m1(cluster)
+        await cluster.start("m2", "m3")
+        await trio.sleep(10)
+        for name in ("m2", "m3"):
+            with pytest.raises(MasterReplaced, match=f"master {name} was replaced.* m1 runs that cluster .epoch 1"):
+                await cluster.propose(name, put("lost"))
+            status = cluster.stores[name].status()
+            problem = quorum_problem(status)
+            assert problem is not None and problem.reason == "MasterReplaced" and "master recover" not in problem.text()
+            assert "was replaced" in one_line(status, cluster.stores[name].view())
+
+        await cluster.kill("m1", "m2", "m3")
+        with pytest.raises(Conflict, match="master m2 was replaced"):
+            await found_anew(cluster, "m2", "m1", "m3")
+        await cluster.start("m2")
+        assert cluster.stores["m2"].why_replaced(), "it remembers that while the newer cluster is down"
+
+        await cluster.start("m1")
+        await cluster.stores["m1"].change_members(AddMember("m2", cluster.members["m2"]))
+        with trio.fail_after(60):
+            while "m2" not in cluster.stores["m1"].members().voters:  # noqa: ASYNC110 - time is virtual
+                await trio.sleep(0.1)
+        assert not cluster.stores["m2"].why_replaced() and REPLACED not in cluster.disks["m2"].files
+
+
+@pytest.mark.parametrize("is_learner", [False, True])
+async def test_a_lagging_survivor_names_the_master_with_the_longer_log(
+    autojump_clock: MockClock, is_learner: bool
+) -> None:
+    async with running(size=5) as cluster:
+        if is_learner:
+            await cluster.stores["m1"].change_members(DemoteMember("m2"))
+        await cluster.converge()
+        await cluster.kill("m2")
+        await cluster.propose("m1", put("missed"), seconds=20)
+        await cluster.kill("m3", "m4", "m5")
+        await trio.sleep(10)
+        await cluster.start("m2")
+        for name, host in (("m2", "m1, which has a longer log than m2"), ("m1", "m1")):
+            advice = f"on {host}: systemctl stop orchestr8-master && orchestr8 master recover"
+            with pytest.raises(NoQuorum, match=advice):
+                await cluster.propose(name, put("refused"))
+            problem = quorum_problem(cluster.stores[name].status())
+            assert problem is not None and advice in problem.remedy
+        await cluster.kill("m1")
+        with pytest.raises(NoQuorum, match="on m2: systemctl stop"):
+            await cluster.propose("m2", put("refused"))
 
 
 async def test_an_old_member_comes_back_with_a_fresh_copy_once_it_is_added(autojump_clock: MockClock) -> None:

@@ -6,9 +6,12 @@ import json
 
 import trio
 
+from orchestr8.client.failures import from_response
+from orchestr8.errors import MasterReplaced
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import AnyResponse, Query, Request, Response, StreamResponse
+from orchestr8.raft.membership.lost_quorum import continue_as_only_voter, read_surviving_copy
 from orchestr8.raft.store import ReplicatedStore
 from tests.simulation.cluster.world import World, world_of
 from tests.unit.master.apiserver.local_api import ADMIN
@@ -122,6 +125,39 @@ async def test_without_a_majority_reads_from_memory_go_on_and_the_rest_is_told_5
             assert isinstance(refused, Response) and refused.status == 503, refused.body
             said = json.loads(refused.body)["message"]
             assert f"no quorum: {survivor} hears none of {others}" in said and "orchestr8 master recover" in said
+
+
+async def test_a_replaced_master_sends_every_client_to_another_master(autojump_clock: object) -> None:
+    async with world_of(seed=13, masters=3, workers=0) as world:
+        await _leader(world)
+        for master in world.masters.values():
+            await master.kill()
+        disk = world.masters["m1"].disk
+        copy = await read_surviving_copy(disk, "m1", world.members)
+        await continue_as_only_voter(disk, copy, world.members["m1"], ["m2", "m3"], world.random)
+        for name in ("m1", "m2"):
+            await world.masters[name].start()
+        await trio.sleep(2)
+        api = ApiHandler(_deps(world, "m2"))
+        for method, path, body in (
+            ("POST", CONFIG_MAPS, config_map("c")),
+            ("GET", f"{CONFIG_MAPS}?resourceVersion=0", None),
+            ("GET", f"{CONFIG_MAPS}?watch=true", None),
+            ("GET", "/orchestr8/v1/status", None),
+            ("GET", "/readyz", None),
+        ):
+            refused = await _ask(api, method, path, body)
+            assert isinstance(refused, Response) and refused.status == 503
+            error = from_response(refused.status, refused.body)
+            assert isinstance(error, MasterReplaced) and "Use m1 instead" in error.message
+            assert "master recover" not in error.message
+        for headers in ({}, {"authorization": "Bearer of-the-newer-cluster"}):
+            refused = await api.handle(Request("GET", CONFIG_MAPS, Query.parse(""), headers=headers))
+            assert isinstance(refused, Response)
+            error = from_response(refused.status, refused.body)
+            assert isinstance(error, MasterReplaced) and "m1" not in error.message
+        alive = await _ask(api, "GET", "/livez")
+        assert isinstance(alive, Response) and alive.status == 200
 
 
 def _deps(world: World, name: str) -> ApiDeps:

@@ -1,0 +1,28 @@
+"""Track the files of a log that was kept because it holds acknowledged writes that the other masters have lost."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.raft.files.disk import Disk
+from orchestr8.raft.membership.founding import KEPT
+from orchestr8.wakeup import next_tick
+
+_POLL_SECONDS = 5.0
+
+
+class KeptLogs:
+    """Know whether ``kept-*`` files exist. They appear only before the store opens, and an operator removes them."""
+
+    def __init__(self, disk: Disk) -> None:
+        self.exist = False
+        self._disk = disk
+
+    async def refresh(self) -> None:
+        self.exist = any(name.startswith(KEPT) for name in await self._disk.names())
+
+    async def run(self) -> None:
+        """Return when the files are gone."""
+        while self.exist:
+            await trio.sleep_until(next_tick(_POLL_SECONDS))
+            await self.refresh()
