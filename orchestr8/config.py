@@ -240,6 +240,23 @@ def s3_credentials(backup: BackupSection, environ: Mapping[str, str] = os.enviro
         raise ConfigError(f"{origin}: {error}") from error
 
 
+class ProxyEnvironment(msgspec.Struct, frozen=True, kw_only=True):
+    """Hold the values of HTTP_PROXY, HTTPS_PROXY and NO_PROXY."""
+
+    http_proxy: str = ""
+    https_proxy: str = ""
+    no_proxy: str = ""
+
+    def __repr__(self) -> str:
+        return "ProxyEnvironment(...)"  # a proxy's URL may contain a password
+
+
+def proxy_environment(environ: Mapping[str, str] = os.environ) -> ProxyEnvironment:
+    """Read the proxy variables. As in Go programs, the upper-case name takes precedence."""
+    names = ProxyEnvironment.__struct_fields__
+    return ProxyEnvironment(**{name: environ.get(name.upper()) or environ.get(name, "") for name in names})
+
+
 def systemd_environment(environ: Mapping[str, str] = os.environ) -> SystemdEnvironment:
     microseconds = environ.get("WATCHDOG_USEC", "0")
     mine = environ.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())

@@ -82,8 +82,12 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def git_server(folder, *, tls=False, host="127.0.0.1", inside=lambda make, *arguments: make(*arguments)):
-    """Yield an empty repository. ``inside`` opens the socket, in another network namespace if it likes."""
+def git_server(folder, *, tls=False, host="127.0.0.1", name="", inside=lambda make, *arguments: make(*arguments)):
+    """Yield an empty repository. ``inside`` opens the socket, in another network namespace if it likes.
+
+    ``name`` replaces the address in the URL and in the certificate.
+    """
+    name = name or host
     repository = Repository(folder)
     with inside(ThreadingHTTPServer, (host, 0), _Handler) as server:
         server.repository = repository
@@ -91,13 +95,13 @@ def git_server(folder, *, tls=False, host="127.0.0.1", inside=lambda make, *argu
         if tls:
             now = dt.datetime.now(dt.UTC)
             authority, key = ca.create(now), ca.new_key()
-            certificate = certificates.issue(authority, key.public_key(), certificates.master("git", (host,)), now)
+            certificate = certificates.issue(authority, key.public_key(), certificates.master("git", (name,)), now)
             (folder / "server.pem").write_bytes(certificate + ca.key_to_pem(key))
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(folder / "server.pem")
             server.socket = context.wrap_socket(server.socket, server_side=True)
             repository.authority_pem = authority.certificate_pem
-        repository.url = f"http{'s' * tls}://{host}:{server.server_port}/shop.git"
+        repository.url = f"http{'s' * tls}://{name}:{server.server_port}/shop.git"
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield repository

@@ -11,7 +11,6 @@ import datetime as dt
 import hashlib
 import hmac
 import http.client
-import ssl
 import xml.etree.ElementTree as ElementTree
 from collections.abc import Mapping
 from pathlib import Path
@@ -20,6 +19,7 @@ from urllib.parse import quote, urlsplit
 
 from orchestr8.backup.protocols import TargetFailed
 from orchestr8.config import S3Credentials
+from orchestr8.outbound.connections import proxy_for_url, send_request
 
 _ALGORITHM = "AWS4-HMAC-SHA256"
 _SERVICE = "s3"
@@ -142,26 +142,21 @@ class S3Target:
         )
         headers["content-length"] = str(length)
         where = encoded_path(path) + (f"?{encoded_query(query)}" if query else "")
-        connection = self._connection()
         try:
-            connection.request(method, where, body, headers)
-            answer = connection.getresponse()
-            content = answer.read(_ANSWER_BYTES)
+            answer, content = send_request(
+                method,
+                f"{self._endpoint.scheme}://{self._endpoint.netloc}{where}",
+                body,
+                headers,
+                proxy=proxy_for_url(self._endpoint),
+                timeout_seconds=_TIMEOUT_SECONDS,
+                response_bytes=_ANSWER_BYTES,
+            )
         except (OSError, http.client.HTTPException) as error:
             raise TargetFailed(f"{self.address}: {error or type(error).__name__}") from error
-        finally:
-            connection.close()
         if answer.status >= 300:
             raise TargetFailed(f"{self.address}: {method} was answered {answer.status} {_reason(content)}".rstrip())
         return content
-
-    def _connection(self) -> http.client.HTTPConnection:
-        host, port = self._endpoint.hostname or "", self._endpoint.port
-        if self._endpoint.scheme == "https":
-            return http.client.HTTPSConnection(
-                host, port, timeout=_TIMEOUT_SECONDS, context=ssl.create_default_context()
-            )
-        return http.client.HTTPConnection(host, port, timeout=_TIMEOUT_SECONDS)
 
 
 def _reason(content: bytes) -> str:

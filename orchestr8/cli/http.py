@@ -1,7 +1,7 @@
 """Send requests to the API servers of a cluster, blocking.
 
-A command keeps one connection. When a server cannot be reached or was replaced, the next master is tried. A request that
-may have been applied is sent again only if it is a read.
+A command keeps one connection. When a server cannot be reached or was replaced, the next master is tried. A request
+that may have been applied is sent again only if it is a read.
 """
 
 from __future__ import annotations

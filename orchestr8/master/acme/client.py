@@ -19,6 +19,7 @@ import msgspec
 import trio
 
 from orchestr8.errors import Orchestr8Error, RemoteProtocolError, Unavailable
+from orchestr8.outbound.connections import proxy_for_url, send_request
 from orchestr8.pki.acme import AccountKey, certificate_request
 from orchestr8.pki.ca import base64url
 from orchestr8.version import VERSION
@@ -286,21 +287,19 @@ async def web_request(
 
 def _ask(method: str, url: str, body: bytes | None, headers: Mapping[str, str], trust: str | None) -> WebResponse:
     parts = urlsplit(url)
-    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    # Authorities speak HTTPS. Plain HTTP is the check of a challenge at the cluster's own hosts, which must be direct.
+    is_external = parts.scheme == "https"
     try:
-        if parts.scheme == "https":
-            context = ssl.create_default_context(cadata=trust)
-            connection = http.client.HTTPSConnection(
-                parts.hostname or "", parts.port, timeout=_SECONDS, context=context
-            )
-        else:
-            connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=_SECONDS)  # type: ignore[assignment]
-        try:
-            connection.request(method, path, body, dict(headers))
-            response = connection.getresponse()
-            data = response.read(_BODY_BYTES_MAX)
-            return WebResponse(response.status, {name.lower(): value for name, value in response.getheaders()}, data)
-        finally:
-            connection.close()
+        response, data = send_request(
+            method,
+            url,
+            body,
+            headers,
+            proxy=proxy_for_url(parts) if is_external else None,
+            tls=ssl.create_default_context(cadata=trust) if is_external else None,
+            timeout_seconds=_SECONDS,
+            response_bytes=_BODY_BYTES_MAX,
+        )
+        return WebResponse(response.status, {name.lower(): value for name, value in response.getheaders()}, data)
     except (OSError, http.client.HTTPException) as error:
         raise Unavailable(f"{url}: {error or type(error).__name__}") from error

@@ -24,6 +24,7 @@ from orchestr8.api.admission.webhooks import WebhookClientConfig
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
+from orchestr8.outbound.connections import open_tunnel, proxy_for
 
 _RECEIVE_BYTES = 64 * 1024
 _SHOWN_BYTES = 2_048  # of the body of a failure
@@ -154,7 +155,10 @@ async def connect_to_webhook(deps: ApiDeps, client: WebhookClientConfig) -> Asyn
     if client.service is None:
         url = urlsplit(client.url or "")
         host, path = url.hostname or "", url.path or "/"
-        async with await trio.open_tcp_stream(host, url.port or 443) as tcp:
+        port = url.port or 443
+        proxy = proxy_for("https", host, port)
+        tcp = await open_tunnel(proxy, [host], port) if proxy else await trio.open_tcp_stream(host, port)
+        async with tcp:
             yield WebhookConnection(await start_tls(tcp, context, host), url.netloc, path)
         return
     service = client.service

@@ -1,12 +1,14 @@
 """Hand one message to a webhook or a mail server, within limits of time and size.
 
-The host's name is resolved once, and the connection goes to an address that the guard has seen. Redirects are not
-followed, and of an answer only its status is told: a namespace's user reads nothing with the master's eyes.
+The host's name is resolved once, and the connection goes to an address that the guard has seen, also through an HTTP
+proxy. Redirects are not followed, and only the status of a response is reported, so that a namespace's user cannot read
+what only the master can reach.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import os
 import smtplib
@@ -20,7 +22,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
 from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
-from orchestr8.master.notifications.channels import HTTPS, SMTP, SMTPS, Settings, refusal_text
+from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, refusal_text
+from orchestr8.names import host_port
+from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
+from orchestr8.outbound.proxies import HttpProxy, ProxyError
 from orchestr8.version import VERSION
 
 Deliver = Callable[[Settings, bytes, AddressGuard | None], Awaitable[None]]
@@ -32,9 +37,17 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
     """Send the message. Raises Unavailable, whose text has no part of the address: that may be a credential."""
     try:
         with trio.fail_after(limits.NOTIFICATION_SECONDS):
-            with await _connect(settings, guard) as connection:
+            address = settings.address
+            proxy = proxy_for(address.scheme, address.host, address.port)
+            # Proxies often allow tunnels only to port 443, so plain HTTP uses a tunnel only to enforce the guard.
+            forwarder = proxy if address.scheme == HTTP and guard is None else None
+            if forwarder is not None:
+                connection = _detach(await connect_to_proxy(forwarder))
+            else:
+                connection = await _connect(settings, guard, proxy)
+            with connection:
                 try:
-                    speak = _send_mail if settings.address.is_mail else _post
+                    speak = _send_mail if address.is_mail else functools.partial(_post, forwarder)
                     await trio.to_thread.run_sync(
                         _blocking, speak, connection.dup(), settings, message, abandon_on_cancel=True
                     )
@@ -49,9 +62,13 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
         raise Unavailable(_words(error)) from error
 
 
-async def _connect(settings: Settings, guard: AddressGuard | None) -> socket.socket:
+async def _connect(settings: Settings, guard: AddressGuard | None, proxy: HttpProxy | None) -> socket.socket:
+    host, port = settings.address.host, settings.address.port
+    if proxy is not None:
+        hosts = [host] if guard is None else [place[0] for _, place in await resolve(host, port, guard)]
+        return _detach(await open_tunnel(proxy, hosts, port))
     failure: OSError = TimeoutError()
-    for family, place in await resolve(settings.address.host, settings.address.port, guard):
+    for family, place in await resolve(host, port, guard):
         try:
             with trio.move_on_after(_CONNECT_SECONDS), trio.socket.socket(family) as attempt:
                 await attempt.connect(place)
@@ -59,6 +76,10 @@ async def _connect(settings: Settings, guard: AddressGuard | None) -> socket.soc
         except OSError as error:
             failure = error
     raise failure
+
+
+def _detach(stream: trio.SocketStream) -> socket.socket:
+    return socket.socket(fileno=stream.socket.detach())
 
 
 def _blocking(
@@ -80,14 +101,17 @@ def _tls(settings: Settings) -> ssl.SSLContext:
         raise Unavailable("ca.crt: its certificates cannot be read") from error
 
 
-def _post(connection: socket.socket, settings: Settings, body: bytes) -> None:
+def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, body: bytes) -> None:
+    """Post the message. With a ``forwarder``, the connection leads to that proxy instead of the server."""
     address = settings.address
     client = http.client.HTTPConnection(address.host, address.port)
     client.default_port = 443 if address.scheme == HTTPS else 80
     client.sock = connection
-    client.request(
-        "POST", address.path, body, {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
-    )
+    target, headers = address.path, {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
+    if forwarder is not None:
+        target = f"http://{host_port(address.host, address.port).removesuffix(':80')}{address.path}"
+        headers |= forwarder.headers
+    client.request("POST", target, body, headers)
     with client.getresponse() as response:
         if not 200 <= response.status < 300:
             hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
@@ -137,6 +161,8 @@ class _BoundedLines:
 
 def _words(error: Exception) -> str:
     match error:
+        case ProxyError():
+            return str(error)
         case socket.gaierror():
             return "its host's name is not found"
         case ssl.SSLCertVerificationError(verify_code=code) if code in (62, 64):  # OpenSSL: host, address mismatch

@@ -2,7 +2,8 @@
 
 Nothing is checked out: the files are read from git's objects, so no link, hook, filter or submodule of the repository
 has any effect. git runs without the host's configuration and keys, and knows no transports but http, https and ssh.
-It resolves no name and follows no redirect, so it calls only addresses that the guard has seen.
+It resolves no name and follows no redirect, so it calls only addresses that the guard has seen. That also holds
+behind an HTTP proxy (proxy_relay.py).
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import shlex
 import shutil
 import signal
 import tempfile
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from pathlib import Path, PurePosixPath
 
 import msgspec
@@ -24,7 +25,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.manifest_text import SUFFIXES
 from orchestr8.master.address_guard import AddressGuard, AddressRefused, resolve
+from orchestr8.master.sources.proxy_relay import relay_to
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.outbound.connections import proxy_for
+from orchestr8.outbound.proxies import ProxyError
 
 _PROGRAMS = "/usr/local/bin:/usr/bin:/bin"
 _LOOK_SECONDS = 0.05  # at the size of what is being fetched
@@ -63,15 +67,38 @@ async def read_commit(
         folder = Path(tempfile.mkdtemp(prefix="orchestr8-source-"))
         try:
             with trio.move_on_after(limits.SOURCE_FETCH_SECONDS):
-                environment = _environment(folder, spec, secret, await _addresses(spec, guard))
-                return await _read(_Git(folder, environment), spec, known)
+                async with _route(spec, guard) as route:
+                    return await _read(_Git(folder, _environment(folder, spec, secret, route)), spec, known)
         finally:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(shutil.rmtree, folder, True)
+    except ProxyError as error:
+        remedy = "systemctl cat orchestr8-master  # on the leading master: check HTTPS_PROXY, HTTP_PROXY and NO_PROXY"
+        raise SourceFailure(str(error), remedy) from error
     except OSError as error:
         raise SourceFailure(f"git cannot be run: {error.strerror}", "orchestr8 doctor --all") from error
     cause = f"{spec.url} was not read within {limits.SOURCE_FETCH_SECONDS} s"
     raise SourceFailure(cause, f"git ls-remote {shlex.quote(spec.url)}  # on the leading master: does it answer?")
+
+
+class _Route(msgspec.Struct, frozen=True):
+    """Holds either the server's addresses or the URL of the proxy that git must use."""
+
+    addresses: tuple[str, ...] = ()
+    proxy_url: str = ""
+
+
+@contextlib.asynccontextmanager
+async def _route(spec: SourceSpec, guard: AddressGuard | None) -> AsyncIterator[_Route]:
+    host, port = spec.server
+    proxy = None if spec.is_ssh else proxy_for(spec.url.partition(":")[0], host, port)
+    if proxy is None:
+        yield _Route(addresses=tuple(await _addresses(spec, guard)))
+    elif guard is None:
+        yield _Route(proxy_url=proxy.url)
+    else:
+        async with relay_to(proxy, await _addresses(spec, guard), port) as relay_url:
+            yield _Route(proxy_url=relay_url)
 
 
 async def _addresses(spec: SourceSpec, guard: AddressGuard | None) -> list[str]:
@@ -126,11 +153,15 @@ def _manifest_blobs(listing: bytes, folder: str) -> dict[str, tuple[str, int]]:
     return blobs
 
 
-def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes], addresses: list[str]) -> dict[str, str]:
+def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes], route: _Route) -> dict[str, str]:
     """Return all variables of git. Credentials go there and into files, because every user can read arguments."""
     host, port = spec.server
-    bracketed = (f"[{each}]" if ":" in each else each for each in addresses)
-    settings = _SETTINGS | {"http.curloptResolve": f"*:{port}:{','.join(bracketed)}"}  # however curl spells the host
+    settings = dict(_SETTINGS)
+    if route.proxy_url:
+        settings["http.proxy"] = route.proxy_url
+    else:
+        bracketed = (f"[{each}]" if ":" in each else each for each in route.addresses)
+        settings["http.curloptResolve"] = f"*:{port}:{','.join(bracketed)}"  # however curl spells the host
     needed = ("ssh-privatekey", "known_hosts") if spec.is_ssh else () if "ca.crt" in secret else ("password",)
     if spec.secret and (missing := [key for key in needed if not secret.get(key)]):
         raise SourceFailure(f"Secret {spec.secret} has no {' and no '.join(missing)}", "orchestr8 source add --help")
@@ -146,7 +177,8 @@ def _environment(folder: Path, spec: SourceSpec, secret: Mapping[str, bytes], ad
         *("BatchMode=yes", "IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes"),
         *("GlobalKnownHostsFile=/dev/null", f"UserKnownHostsFile={folder}/known_hosts"),
         f"IdentityFile={folder}/ssh-privatekey",
-        *(f"HostName={addresses[0]}", f"Port={port}", f"HostKeyAlias={host if port == 22 else f'[{host}]:{port}'}"),
+        *(f"HostName={address}" for address in route.addresses[:1]),
+        *(f"Port={port}", f"HostKeyAlias={host if port == 22 else f'[{host}]:{port}'}"),
     )
     environment = {
         "PATH": _PROGRAMS,

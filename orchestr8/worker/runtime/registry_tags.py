@@ -17,6 +17,7 @@ import urllib.request
 import msgspec
 
 from orchestr8.api.images.names import Reference
+from orchestr8.outbound.connections import UrllibProxyHandler
 from orchestr8.worker.runtime.image_store import ImagePullFailed, PullCredentials, RegistryTrust
 
 _MANIFESTS = (
@@ -64,7 +65,7 @@ def _tls(authority: str, insecure: bool) -> ssl.SSLContext:
 class _Registry:
     def __init__(self, scheme: str, tls: ssl.SSLContext) -> None:
         self._scheme = scheme
-        self._opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=tls))
+        self._opener = urllib.request.build_opener(UrllibProxyHandler(), urllib.request.HTTPSHandler(context=tls))
 
     def digest(self, reference: Reference, login: PullCredentials | None) -> str:
         host = _HOSTS.get(reference.registry, reference.registry)
