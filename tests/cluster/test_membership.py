@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.api import Refused, until
+from tests.cluster.api import Refused, Unreachable, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import registry
@@ -157,7 +157,7 @@ def test_when_two_of_three_are_lost_the_survivor_goes_on_in_a_new_epoch(cluster:
     until(
         "m2 hears that it is out",
         lambda: _status_at(cluster, f"{PREFIX}.202"),
-        holds=lambda warnings: "epoch" in warnings,
+        holds=lambda said: "master m2 was replaced" in said and "epoch 1" in said,
     )
     now = healthy(cluster, voters={"m1"})
     assert (now["term"], now["leader"]) == (alone["term"], "m1")
@@ -210,7 +210,10 @@ def _argv(cluster: Cluster, *words: str) -> list[str]:
 
 def _status_at(cluster: Cluster, ip: str) -> str:
     """Return what the master at this address alone says."""
-    status = cluster.api.at(ip).get("/orchestr8/v1/status")
+    try:
+        status = cluster.api.at(ip).get("/orchestr8/v1/status")
+    except Unreachable as error:  # this includes the refusal of a replaced master
+        return str(error)
     return "".join(f"warning: {each}\n" for each in status["warnings"])
 
 
