@@ -25,7 +25,7 @@ from orchestr8.settings_sources import ENVIRONMENT_PREFIX, Settings, load, read_
 CONFIG_DIR = Path("/etc/orchestr8")
 STATE_DIR = Path("/var/lib/orchestr8")
 SYSTEMD_DIR = Path("/run/systemd/system")  # is there while systemd runs: sd_booted(3)
-UP_FILE = "up.toml"  # in a master's state directory while `orchestr8 up` runs it: what it runs with
+UP_FILE = "up.toml"  # in each role's state directory while `orchestr8 up` runs it: what it runs with
 
 _FIRST_KEPT = 3  # SD_LISTEN_FDS_START
 HOST_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import difflib
 import functools
+import json
 import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -86,6 +87,25 @@ def read_file(file: Path) -> dict[str, Any]:
     if text.startswith(f"{WRITTEN_BY_JOIN}\n") and isinstance(worker, dict) and "address" in worker:
         worker["joined_address"] = worker.pop("address")
     return settings
+
+
+def as_toml(comment: str, sections: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return the text of a settings file. Unset values are omitted, because TOML has no null."""
+    lines = [f"# {comment}"]
+    for section, values in sections.items():
+        lines += ["", f"[{section}]"]
+        lines += [_toml_pair(key, value) for key, value in values.items() if value is not None]
+    return "\n".join(lines) + "\n"
+
+
+def _toml_pair(key: str, value: Any) -> str:
+    return f"{key if key.isascii() and key.isidentifier() else _toml_value(key)} = {_toml_value(value)}"
+
+
+def _toml_value(value: Any) -> str:
+    if isinstance(value, Mapping):
+        return "{" + ", ".join(_toml_pair(key, each) for key, each in value.items()) + "}"
+    return json.dumps(value, ensure_ascii=False)  # JSON's strings, numbers and lists are valid in TOML
 
 
 def _place(file: Path, key: str) -> str:

@@ -7,7 +7,6 @@ them. The two roles talk over loopback with the same mutual TLS as between hosts
 from __future__ import annotations
 
 import datetime as dt
-import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from orchestr8.master.main import run_master
 from orchestr8.pki import authorities, ca, certificates, files, kubeconfig, revocations
 from orchestr8.pki.kubeconfig import MergedKubeconfig
 from orchestr8.pki.trust import Trust
+from orchestr8.settings_sources import as_toml
 from orchestr8.supervise import Lifetime
 from orchestr8.worker.main import run_worker
 from orchestr8.worker.network import host_address
@@ -32,8 +32,12 @@ async def run_up(
     kubeconfig_path: Path,
     lifetime: Lifetime,
     at_ready: Callable[[MergedKubeconfig], None] = lambda _: None,
+    before_start: Callable[[MasterSettings], None] = lambda _: None,
 ) -> None:
-    """Run both roles until ``lifetime`` stops them. ``at_ready`` is told which kubeconfig has the cluster."""
+    """Run both roles until ``lifetime`` stops them.
+
+    ``before_start`` is called once the CA exists. ``at_ready`` receives the kubeconfig that has the cluster.
+    """
     local_master = f"127.0.0.1:{master.master.rpc_port}"
     worker = msgspec.structs.replace(worker, worker=msgspec.structs.replace(worker.worker, masters=(local_master,)))
     worker_address = worker.worker.address
@@ -45,6 +49,7 @@ async def run_up(
         return await trio.to_thread.run_sync(prepare, master, worker, kubeconfig_path, dt.datetime.now(dt.UTC))
 
     added = await prepared(master)
+    before_start(master)
     parts = _Roles(lifetime, ("master", "worker"), lambda: at_ready(added))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run_worker, worker, parts.lifetime("worker"))
@@ -110,7 +115,8 @@ def prepare(
         subject = certificates.node(worker.worker.name)
         certificate_pem = certificates.issue(own.signer, key.public_key(), subject, trust.issue_time(subject.name, now))
         files.save_identity(worker_pki, files.TlsIdentity(own.bundle_pem, certificate_pem, ca.key_to_pem(key)))
-    _save_settings(master)
+    _save_settings(worker.worker.data_dir, worker)
+    _save_settings(master.master.data_dir, master)
     admin, servers = certificates.admin(), kubeconfig.local_servers(master)
     issued_at = trust.issue_time(admin.name, now)
     document = kubeconfig.document(own.signer, admin, servers, issued_at, trusted_pem=own.bundle_pem)
@@ -124,12 +130,10 @@ def prepare(
         return kubeconfig.merge_into_file(fallback, document, lineage=own.lineage)
 
 
-def _save_settings(master: MasterSettings) -> None:
-    """Save the settings for verbs on this host. Values of JSON are valid in TOML."""
-    lines = ["# Written by `orchestr8 up` at each start: what it runs with, not what to change."]
-    for section, values in msgspec.to_builtins(master).items():
-        lines += ["", f"[{section}]", *(f"{key} = {json.dumps(value)}" for key, value in values.items())]
-    files.write_private(Path(master.master.data_dir) / UP_FILE, ("\n".join(lines) + "\n").encode())
+def _save_settings(data_dir: str, settings: MasterSettings | WorkerSettings) -> None:
+    """Save a role's settings for commands on this host, including the `master init` that adopts this cluster."""
+    comment = "Written by `orchestr8 up` at each start: what it runs with, not what to change."
+    files.write_private(Path(data_dir) / UP_FILE, as_toml(comment, msgspec.to_builtins(settings)).encode())
 
 
 class _Roles:

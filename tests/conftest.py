@@ -27,6 +27,7 @@ settings.load_profile("orchestr8")
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.update(QUICK_START)
+os.environ.pop("SUDO_UID", None)  # setup commands would write to the kubeconfig of the user who ran `sudo make test`
 
 
 def pytest_collection_finish() -> None:

@@ -10,6 +10,7 @@ from typing import IO, Any
 import click
 
 from orchestr8 import errors
+from orchestr8.cli import advice
 from orchestr8.errors import Invalid, NotFound, Orchestr8Error
 from orchestr8.terminal_text import styled
 
@@ -104,7 +105,12 @@ def failure_of_file(error: OSError) -> Failure:
     message = f"{error.filename}: {error.strerror}"
     if not isinstance(error, PermissionError):
         return Failure(message)
-    return Failure(message, "run it as root" if os.geteuid() else "", DENIED)
+    return Failure(message, root_hint(), DENIED)
+
+
+def root_hint() -> str:
+    """Return the hint for a denied operation, or "" if the user is root already."""
+    return f"run it as root: {advice.repeat_with_sudo()}" if os.geteuid() else ""
 
 
 def needs_root(verb: str) -> None:
@@ -112,7 +118,7 @@ def needs_root(verb: str) -> None:
     if os.geteuid():
         raise Failure(
             f"`orchestr8 {verb}` needs root: it works with mounts, networks and Podman's pods",
-            f"sudo orchestr8 {verb}",
+            advice.repeat_with_sudo(verb),
             DENIED,
         )
 

@@ -168,7 +168,7 @@ def _missing(verb: str) -> str:
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
     epilog="""\b
 First steps on one host:
-  orchestr8 up                                     (as root; in another terminal:)
+  orchestr8 master init --worker                   as root: a cluster that survives a reboot
   orchestr8 example > web.yaml                     three web servers, on any host, without a registry
   orchestr8 apply -f web.yaml --wait
   orchestr8 get pods -o wide

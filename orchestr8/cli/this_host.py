@@ -10,6 +10,7 @@ from pathlib import Path
 import trio
 
 from orchestr8 import config
+from orchestr8.cli import advice
 from orchestr8.cli.failures import DENIED, Failure
 from orchestr8.cli.local_master import local_master_settings
 from orchestr8.config import MasterSettings, WorkerSection
@@ -45,7 +46,8 @@ def examine_this_host(roles: Sequence[str], masters: Mapping[str, str]) -> tuple
     a cluster has just told them.
     """
     if os.geteuid():
-        raise Failure("only root can check this host", "sudo orchestr8 doctor, or: orchestr8 doctor --all", DENIED)
+        hint = f"sudo {advice.program()} doctor, or: {advice.program()} doctor --all"
+        raise Failure("only root can check this host", hint, DENIED)
     own, answers, probed = roles_here(), [], dict[tuple[str, int], PortOfHost]()
     master = local_master_settings(None, None)
     here = {master.master.name: config.own_rpc_address(master)} if "master" in own else {}

@@ -33,6 +33,11 @@ def ready_pods(host: Machine) -> list[str]:
     )
 
 
+def containers(host: Machine) -> list[str]:
+    """Return each running container with its process, so that a restart shows as a difference."""
+    return sorted(host.type("podman ps --format '{{.ID}} {{.Pid}} {{.StartedAt}}'").splitlines())
+
+
 def traces(host: Machine) -> set[str]:
     """List what is in the places where orchestr8 may leave something on a host."""
     looks = (

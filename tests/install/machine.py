@@ -100,6 +100,27 @@ class Machine:
         command = self._inside(["bash", "-c", f"cd; {line}"])
         return self._host.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
+    def type_as(self, user: str, line: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
+        """Type the line in a login shell of another user."""
+        return self.run("runuser", "--login", user, "--command", line, check=check)
+
+    def type_at_terminal(self, line: str, answers: Sequence[tuple[str, str]]) -> str:
+        """Type the line at a terminal, answer each prompt when it appears, and return all that the terminal showed."""
+        command = self._inside(["timeout", "600", "script", "--quiet", "--return", "--command", line, "/dev/null"])
+        shown = b""
+        with self._host.popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as process:
+            assert process.stdin is not None and process.stdout is not None
+            for prompt, answer in answers:
+                start = len(shown)
+                while prompt.encode() not in shown[start:]:
+                    piece = process.stdout.read(4096)
+                    assert piece, f"`{line}` ended before asking {prompt!r}:\n{shown.decode()}"
+                    shown += piece
+                process.stdin.write(f"{answer}\n".encode())
+            shown += process.stdout.read()
+        assert process.returncode == 0, shown.decode()
+        return shown.decode()
+
     def text(self, *argv: str) -> str:
         return self.run(*argv).stdout.strip()
 

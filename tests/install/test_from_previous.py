@@ -13,7 +13,7 @@ import pytest
 
 from tests.install import dist, previous_root, readme
 from tests.install.conftest import FILE
-from tests.install.looks import members, ready_pods, status
+from tests.install.looks import containers, members, ready_pods, status
 from tests.install.machine import Machine, addresses, machines
 
 Hosts = dict[str, Machine]
@@ -79,7 +79,7 @@ def test_one_command_brings_all_to_the_file_and_nothing_else_changes(hosts: Host
     master = hosts[name]
     master.put(dist.built(), FILE)
     leader = status(master)["leader"]
-    objects, containers = _objects(master), _containers(hosts)
+    objects, running = _objects(master), _containers(hosts)
     said = master.run("bash", "-c", f"cd; {line}", timeout_seconds=1200).stdout
     order = [each.partition(":")[0] for each in said.splitlines() if ": runs " in each]
     names = {host.address: host.name for host in hosts.values()}
@@ -89,13 +89,32 @@ def test_one_command_brings_all_to_the_file_and_nothing_else_changes(hosts: Host
     answer = status(master)
     assert {each["version"].removeprefix("v") for each in answer["masters"] + answer["nodes"]} == {dist.version()}
     assert members(master) == ("m1 m2 m3", "m3 w1")
-    assert _containers(hosts) == containers
+    assert _containers(hosts) == running
     for before, after in zip(objects, _objects(master), strict=True):
         assert _is_within(before, after), f"{before}\nhas become\n{after}"
     assert ready_pods(master) == ["m3", "w1"]
     assert master.type("curl -sS http://w1:30080/") == "grüß dich"
     assert "everywhere" in master.type("orchestr8 get pods --kubeconfig jo.yaml")
     assert master.type(line) == "nothing to do"
+
+
+def test_cluster_create_adopts_and_grows_the_cluster_that_its_up_runs(hosts: Hosts) -> None:
+    host, other = hosts["m1"], hosts["m2"]
+    for each in (host, other):
+        each.lose_disk()
+    host.put(Path("/bin/busybox"), "/root/busybox")
+    host.type("tar -c busybox | podman import --quiet - localhost/busybox:1")
+    host.type("systemd-run --unit=up --setenv=HOME=/root --property=KillMode=process orchestr8 up --name first")
+    host.wait_for("it answers", lambda: " Ready " in host.run("orchestr8", "get", "nodes", check=False).stdout)
+    host.run("orchestr8", "apply", "-f", "-", input=OBJECTS)
+    host.wait_for("the pod runs", lambda: ready_pods(host) == ["first"])
+    before = containers(host)
+    other.put(dist.built(), FILE)
+    assert "m1: adopt the cluster" in other.type("./orchestr8 cluster create --masters m1,m2")
+    assert members(host) == ("first m2", "first")
+    assert containers(host) == before
+    assert other.type("curl -sS http://m1:30080/") == "grüß dich"
+    assert other.type("./orchestr8 cluster create --masters m1,m2 --dry-run") == "nothing to do"
 
 
 def _set_up_as_its_readme_says(hosts: Hosts) -> None:
@@ -136,7 +155,6 @@ def _is_within(before: object, after: object) -> bool:
 
 
 def _containers(hosts: Hosts) -> list[str]:
-    listing = "podman ps --format '{{.ID}} {{.Pid}} {{.StartedAt}}'"
-    containers = sorted(line for name in ("m3", "w1") for line in hosts[name].type(listing).splitlines())
-    assert len(containers) >= 2
-    return containers
+    running = sorted(line for name in ("m3", "w1") for line in containers(hosts[name]))
+    assert len(running) >= 2
+    return running

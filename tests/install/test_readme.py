@@ -14,7 +14,7 @@ import pytest
 
 from tests.install import debian, dist, readme
 from tests.install.conftest import FILE
-from tests.install.looks import CONFIG_MAP, members, ready_pods, status, traces
+from tests.install.looks import CONFIG_MAP, containers, members, ready_pods, status, traces
 from tests.install.machine import Machine, addresses, machines
 
 Hosts = dict[str, Machine]
@@ -33,6 +33,33 @@ spec:
       volumeMounts: [{name: data, mountPath: /data}]
   volumes:
     - {name: data, hostPath: {path: /srv/data}}
+"""
+CLAIM_AND_POD = """\
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: keeper}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+    - name: web
+      image: localhost/orchestr8-example:1
+      imagePullPolicy: Never
+      volumeMounts: [{name: data, mountPath: /data}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
+FAULT = "/etc/systemd/system/orchestr8-%s.service.d/fault.conf"
+CRASHES = "[Service]\nExecStartPre=/bin/false\nRestartSec=1\n"
+# The first start exceeds its timeout, as on a very slow host. The next one is normal.
+TIMES_OUT_ONCE = f"""\
+[Service]
+TimeoutStartSec=1
+ExecStartPre=/bin/sleep infinity
+ExecStopPost=+/bin/sh -c 'rm {FAULT % "master"} && systemctl daemon-reload'
 """
 
 
@@ -59,37 +86,96 @@ def cluster(hosts: Hosts, bare: dict[str, set[str]]) -> Hosts:
     return hosts
 
 
+def _add_sudo_user(host: Machine) -> None:
+    host.type(f"useradd -m -s /bin/bash jo && install -o jo {FILE} ~jo/")
+    host.write("/etc/sudoers.d/jo", "jo ALL=(ALL) NOPASSWD: ALL\n", mode="440")
+
+
+def _advice_for(host: Machine, line: str) -> str:
+    """Type a line that needs root as the sudo user, and return the command that the error suggests."""
+    refused = host.type_as("jo", line, check=False)
+    assert refused.returncode == 5, refused.stderr
+    return refused.stderr.partition("next:")[2].strip()
+
+
 def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
     hosts: Hosts, bare: dict[str, set[str]]
 ) -> None:
     host = hosts["w2"]
     assert host.type("command -v python3 || true") == ""
     host.run("dpkg", "--purge", debian.SPARE_PACKAGE)
-    (_, up), (_, run) = readme.counted("first container")
+    _add_sudo_user(host)
+    (_, init), (_, run) = readme.counted("first container")
     first, then = readme.blocks("One host")
-    assert first == [up]
-    with host.begin(up) as running:
-        assert running.stdout is not None
-        said = ""
-        while "is ready" not in said:
-            line = running.stdout.readline()
-            assert line, f"`{up}` ended:\n{said}"
-            said += line
-        try:
-            host.type(run)
-            host.wait_for("the container runs", lambda: ready_pods(host) == ["w2"])
-            answers = [host.type(line) for line in then]
-        finally:
-            host.type("kill -INT $(cat /run/orchestr8/worker/pid)")
-            running.communicate(timeout=120)
+    assert first == [init]
+    assert _advice_for(host, init) == f"sudo {init}"
+    host.write(FAULT % "master", TIMES_OUT_ONCE)
+    said = host.type_as("jo", f"sudo {init}").stdout
+    assert "Failed with result 'timeout'" in host.journal(["orchestr8-master"])
+    host.type_as("jo", run)
+    host.wait_for("the container runs", lambda: ready_pods(host) == ["w2"])
+    answers = [host.type_as("jo", line).stdout for line in then]
     assert f"installing Debian packages: {debian.SPARE_PACKAGE}\n" in said
     assert host.type(f"command -v {debian.SPARE_PACKAGE}")
     assert "rolled out: 3 of 3 available" in answers[1]
     assert answers[2].count(" Running ") == 4
     assert answers[3].startswith("Hello from pod web-")
-    assert len(host.type("podman pod ls -q").split()) == 4, "pods outlive ^C"
-    host.type("orchestr8 uninstall --all --yes")
+    assert host.type("stat -c '%U %a' ~jo/.kube ~jo/.kube/config").splitlines() == ["jo 700", "jo 600"]
+    assert [host.run(FILE, *words, check=False).returncode for words in (["up"], init.split()[1:])] == [2, 4]
+    host.type_as("jo", "sudo orchestr8 uninstall --all --yes")
+    host.type(f"test ! -e ~jo/.kube && rmdir $(dirname {FAULT % 'master'})")
     assert traces(host) == bare["w2"]
+
+
+def test_the_cluster_of_up_is_adopted_despite_failures_and_then_grows_and_survives_a_reboot(
+    hosts: Hosts, bare: dict[str, set[str]]
+) -> None:
+    host, other = hosts["w1"], hosts["w2"]
+    _add_sudo_user(host)
+    up = "./orchestr8 up --name=first --set=network.cluster_cidr=10.80.0.0/16 --set=worker.max_pods=7"
+    assert _advice_for(host, up) == f"sudo {up}"
+    in_pod = "orchestr8 exec keeper -- python3 -c "
+    with host.begin(f"runuser --login jo --command 'sudo {up}'") as running:
+        assert running.stdout is not None
+        try:
+            adopt = next(line for line in running.stdout if "after a reboot" in line).partition(":  ")[2]
+            host.run("orchestr8", "apply", "-f", "-", input=CLAIM_AND_POD)
+            host.wait_for("the pod runs", lambda: ready_pods(host) == ["first"])
+            host.type_as("jo", in_pod + """'open("/data/note", "w").write("kept")'""")
+            before = containers(host)
+            host.write(FAULT % "worker", CRASHES)
+            host.type("systemctl daemon-reload")
+            failed = host.type_as("jo", adopt, check=False)
+            assert (failed.returncode, "orchestr8-worker.service does not start" in failed.stderr) == (1, True)
+        except BaseException:
+            host.run("sh", "-c", "kill $(cat /run/orchestr8/worker/pid)", check=False)
+            raise
+        running.communicate(timeout=120)
+    assert running.returncode == 0
+    host.type(f"rm -r $(dirname {FAULT % 'worker'}); systemctl daemon-reload")
+    printed = host.type_as("jo", adopt).stdout
+    assert containers(host) == before
+
+    join = readme.pasted(f"sudo ./orchestr8 join {host.address}:7443 o8....", printed)
+    other.write(FAULT % "worker", CRASHES)
+    assert other.type_as("jo", join, check=False).returncode == 1
+    other.type(f"rm -r $(dirname {FAULT % 'worker'}); systemctl daemon-reload")
+    host.type(f"orchestr8 token delete {join.split()[-1]}")
+    assert other.type_as("jo", join[:-64] + "0" * 64, check=False).returncode == 4, "a token of another cluster"
+    assert "node w2 is ready" in other.type_as("jo", join).stdout
+    assert other.type_as("jo", join, check=False).returncode == 4
+    nodes = json.loads(host.type("orchestr8 get nodes -o json"))["items"]
+    assert [each["spec"]["podCIDR"][:6] for each in nodes] == ["10.80."] * 2
+    assert nodes[0]["status"]["capacity"]["pods"] == "7"
+    other.type_as("jo", "sudo orchestr8 uninstall --all --yes")
+    assert traces(other) == bare["w2"]
+
+    host.power_off()
+    host.boot()
+    read = in_pod + """'print(open("/data/note").read())'"""
+    host.wait_for("the pod has its data", lambda: host.type_as("jo", read, check=False).stdout == "kept\n")
+    assert members(host) == ("first", "first")
+    host.type("orchestr8 uninstall --all --yes")
 
 
 def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) -> None:

@@ -19,6 +19,8 @@ CLUSTER_FILE = """\
 masters = ["m1", "m2", "m3"]
 workers = ["w1", "admin@w2", "m3"]
 """
+CLOUD_GREETING = r"echo 'Please login as the user \"debian\" rather than the user \"root\".'; echo"
+PASSWORD = "it's a $ecret \\n"
 
 
 @pytest.fixture(scope="module")
@@ -39,6 +41,24 @@ def test_a_host_that_cannot_be_used_stops_it_before_any_is_changed(hosts: Hosts,
         refused = hosts["laptop"].run(FILE, "cluster", "create", "--masters=m1", f"--workers={worker}", check=False)
         assert (refused.returncode, remedy in refused.stderr) == (code, True), refused.stderr
     assert traces(hosts["m1"]) == bare["m1"]
+
+
+@pytest.mark.parametrize(
+    ("forced", "error"),
+    [
+        (f"{CLOUD_GREETING}; exit 142", "name the host debian@w1, or add --ssh-user debian"),
+        (CLOUD_GREETING, 'w1: Please login as the user "debian"'),
+        ("echo Account closed; exit 1", "w1: Account closed"),
+        ("echo Account closed", "the login does not run commands: Account closed"),
+    ],
+)
+def test_a_login_that_only_prints_a_message_is_reported_with_it(hosts: Hosts, forced: str, error: str) -> None:
+    path = "/root/.ssh/authorized_keys"
+    keys = hosts["w1"].type(f"cat {path}")
+    hosts["w1"].write(path, f'command="{forced}" {keys}\n')
+    refused = hosts["laptop"].run(FILE, "cluster", "create", "--masters=w1", check=False)
+    hosts["w1"].write(path, f"{keys}\n")
+    assert refused.returncode != 0 and error in refused.stderr, refused.stderr
 
 
 def test_one_command_makes_the_cluster_and_the_laptop_can_use_it(hosts: Hosts) -> None:
@@ -72,3 +92,24 @@ def test_destroy_asks_first_and_leaves_nothing(hosts: Hosts, bare: dict[str, set
     assert members(master) == ("m1 m2 m3", "m3 w1 w2")
     master.run("orchestr8", "cluster", "destroy", input="y\n", timeout_seconds=600)
     assert {name: traces(hosts[name]) for name in bare} == bare
+
+
+def test_sudo_passwords_are_asked_for_and_a_failed_creation_resumes(hosts: Hosts) -> None:
+    laptop, first = hosts["laptop"], hosts["m1"]
+    laptop.type("rm -rf cluster.toml .kube")
+    for host in (first, hosts["w1"]):
+        host.type("useradd -m -G sudo jo; cp -r .ssh ~jo/; chown -R jo ~jo")
+        host.run("chpasswd", input=f"jo:{PASSWORD}\n")
+    fault = "/etc/systemd/system/orchestr8-master.service.d/fault.conf"
+    first.write(fault, "[Service]\nExecStartPre=/bin/false\nRestartSec=1\n")
+    create = f"{FILE} cluster create --masters m1 --workers w1 --ssh-user jo"
+    answers = [("sudo password for jo@m1: ", PASSWORD), ("for jo@w1 (Enter for the previous one): ", "")]
+    shown = laptop.type_at_terminal(f"! {create}", [("sudo password for jo@m1: ", "wrong"), *answers])
+    assert "sudo did not accept the password" in shown and "orchestr8-master.service does not start" in shown
+    first.type(f"rm {fault}; systemctl daemon-reload")
+    shown += laptop.type_at_terminal(create, answers)
+    assert "m1: resume creating the cluster" in shown
+    assert laptop.type("./orchestr8 get nodes -o name") == "node/w1"
+    journal = first.type("journalctl --no-pager --all")
+    assert "COMMAND=" in journal and "$ecret" not in journal + shown
+    first.type("test ! -e ~jo/.kube")

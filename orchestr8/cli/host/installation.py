@@ -72,3 +72,13 @@ def prepare_for_up(name: str, data_dir: Path | None) -> None:
     """Install the file on a host that has no orchestr8 yet, so that the next terminal finds the command."""
     if tree.running_tree() is not None and not os.path.lexists(versions.COMMAND):
         prepare_for(units.ROLES, "up", name, data_dir)
+    elif _was_interrupted():
+        place_files()
+
+
+def _was_interrupted() -> bool:
+    """Return whether this version is installed, but not yet the units that are written after it."""
+    source = tree.running_file()
+    if source is None or not units.has_systemd() or (units.UNIT_DIR / unit_of("worker")).exists():
+        return False
+    return versions.Versions().current() == file.read_manifest(source).version

@@ -18,7 +18,7 @@ from orchestr8.cli import hosts, output
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.evictions import empty_for_good
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import access, units
+from orchestr8.cli.host import access, sudo_user, units
 from orchestr8.cli.local_master import local_master_settings
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
@@ -165,12 +165,23 @@ def _forget_settings(role: str) -> None:
 
 def forget_kubeconfig(master_dir: Path) -> None:
     """Remove the administrator's context of the cluster whose master has this state directory."""
-    path = kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home())
-    existed = path.exists()
     try:
         authority = files.load_authority(master_dir / "pki")
-        context = kubeconfig.remove_cluster(path, authority.certificate_pem) if authority is not None else ""
-    except Orchestr8Error:  # without a CA or a kubeconfig there is no context of ours
+    except Orchestr8Error:
+        return
+    if authority is None:
+        return
+    _forget_context(kubeconfig.default_path(os.environ.get("KUBECONFIG", ""), Path.home()), authority.certificate_pem)
+    with contextlib.suppress(OSError), sudo_user.acting_as_sudo_user() as path:
+        if path is not None:
+            _forget_context(path, authority.certificate_pem)
+
+
+def _forget_context(path: Path, ca_pem: bytes) -> None:
+    existed = path.exists()
+    try:
+        context = kubeconfig.remove_cluster(path, ca_pem)
+    except Orchestr8Error:  # a file that is not a kubeconfig has no context of ours
         return
     if context:
         click.echo(f"left: context {context} in {path}; remove it: kubectl config delete-context {context}")

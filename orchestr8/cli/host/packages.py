@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import time
 from collections.abc import Collection
 
 import click
 
-from orchestr8.cli import output
+from orchestr8.cli import advice, output
 from orchestr8.doctor.model import PACKAGES
 
 _APT_SECONDS = 1800
-# Another apt, such as that of a host's first boot, is waited for.
-_APT = ("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "--quiet", "--option=DPkg::Lock::Timeout=300")
+_LOCK_SECONDS = 600
+_RETRY_SECONDS = 2.0
+_ENVIRONMENT = ("env", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C")  # the messages below are matched in English
+_APT = (*_ENVIRONMENT, "apt-get", "--quiet")
+_LOCKED = ("Could not get lock", "locked by another process")
+_INTERRUPTED = "dpkg was interrupted"
+_HALF_DONE = ("half-installed", "unpacked", "half-configured")
 
 
 def install_missing(roles: Collection[str]) -> None:
@@ -22,17 +28,44 @@ def install_missing(roles: Collection[str]) -> None:
         return
     wanted = list(dict.fromkeys(package for role in roles for package in PACKAGES[role]))
     listed = _run("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n", *wanted).stdout.splitlines()
-    # A Podman that somebody has built himself is not replaced.
-    missing = [name for name in wanted if f"installed {name}" not in listed and shutil.which(name) is None]
+    states = {name: state for state, _, name in (line.partition(" ") for line in listed)}
+    # A Podman that the user has built is not replaced, but a package whose installation was interrupted is completed.
+    missing = [
+        name
+        for name in wanted
+        if states.get(name) in _HALF_DONE or (states.get(name) != "installed" and shutil.which(name) is None)
+    ]
     if not missing:
         return
     click.echo(f"installing Debian packages: {' '.join(missing)}")
-    _run(*_APT, "update")  # one source that is down does not keep the others from serving
-    done = _run(*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
+    deadline = time.monotonic() + _LOCK_SECONDS
+    run_when_unlocked(deadline, *_APT, "update")  # one source that is down does not keep the others from serving
+    install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
+    done = run_when_unlocked(deadline, *install)
+    if _INTERRUPTED in done.stderr:
+        click.echo("completing an interrupted package installation: dpkg --configure -a")
+        run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
+        done = run_when_unlocked(deadline, *install)
     if done.returncode != 0:
         reason = "; ".join(done.stderr.strip().splitlines()[-3:])
-        command = f"apt install --no-install-recommends {' '.join(missing)}"
+        command = advice.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
         output.print_warnings([f"the packages were not installed ({reason}): {command}"])
+
+
+def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run apt or dpkg, and retry until the deadline while another one holds a lock, as is common after first boot.
+
+    apt's own DPkg::Lock::Timeout does not cover the locks of the package lists and of the download cache.
+    """
+    is_announced = False
+    while True:
+        done = _run(*words)
+        if not done.returncode or not any(text in done.stderr for text in _LOCKED) or time.monotonic() >= deadline:
+            return done
+        if not is_announced:
+            click.echo(f"waiting for another apt to finish, for up to {_LOCK_SECONDS // 60} minutes")
+            is_announced = True
+        time.sleep(_RETRY_SECONDS)
 
 
 def _run(*words: str) -> subprocess.CompletedProcess[str]:

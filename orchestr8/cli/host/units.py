@@ -1,4 +1,4 @@
-"""Place and remove the systemd units, and enable and disable a role by its unit.
+"""Place and remove the systemd units, and inspect and disable a role by its unit.
 
 The units hide home directories from a master, so a program that lies in one is refused.
 """
@@ -15,7 +15,7 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.failures import Failure, failure_of_file
+from orchestr8.cli.failures import Failure, failure_of_file, root_hint
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 from orchestr8.upgrade.systemd import unit_of
@@ -46,16 +46,15 @@ def active_roles() -> list[str]:
     return [role for role, state in zip(ROLES, states, strict=False) if state in ("active", "reloading")]
 
 
-def enable(role: str) -> None:
-    """Start the role now, with the settings as they are now, and at every boot. Raises Failure."""
-    unit = unit_of(role)
-    if role == "worker":
-        call("systemctl", "enable", "--now", "podman.socket")
-    call("systemctl", "enable", unit)
-    try:
-        call("systemctl", "restart", unit)
-    except Failure as error:
-        raise Failure(f"this host is set up as a {role}, but {unit} does not start", f"journalctl -u {unit}") from error
+def show(role: str, *properties: str) -> dict[str, str]:
+    """Return properties of the role's unit. Raises Failure."""
+    printed = call("systemctl", "show", f"--property={','.join(properties)}", unit_of(role))
+    return dict(line.split("=", 1) for line in printed.splitlines())
+
+
+def main_pid(role: str) -> int:
+    """Return the process that systemd runs for the role, or 0. Raises Failure."""
+    return int(show(role, "MainPID")["MainPID"])
 
 
 def disable(role: str) -> None:
@@ -124,13 +123,13 @@ def has_user() -> bool:
     return subprocess.run(["getent", "passwd", USER], stdout=subprocess.DEVNULL, check=False).returncode == 0
 
 
-def call(*words: str) -> None:
+def call(*words: str) -> str:
     try:
-        subprocess.run(words, check=True, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        return subprocess.run(words, check=True, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
     except FileNotFoundError as error:
         raise Failure(f"{words[0]} is not on this host", "install needs systemd and passwd") from error
     except subprocess.CalledProcessError as error:
-        raise Failure(f"{' '.join(words)}: {error.stderr.strip()}", "run it as root" if os.geteuid() else "") from error
+        raise Failure(f"{' '.join(words)}: {error.stderr.strip()}", root_hint()) from error
 
 
 def _source() -> Path:

@@ -24,17 +24,28 @@ echo "connection=$SSH_CONNECTION"
 echo "addresses=$(hostname -I 2>/dev/null || ip -o address | awk -F '[ /]+' '{ printf "%s ", $4 }')"
 test -d /run/systemd/system && echo systemd=yes
 test -e /etc/systemd/system/orchestr8-master.service && echo units=yes
-test -e /var/lib/orchestr8/master/up.toml && echo up=yes
+state=/var/lib/orchestr8
+if ! test -e /etc/orchestr8/master.d/10-join.toml; then
+  test -e $state/master/up.toml && echo up=yes
+  # The first release's `up` left no record, and no settings.
+  test -e $state/master/pki/ca.crt && { test -e $state/worker/pki/tls.crt || ! test -e $state/master/raft; } &&
+    ! grep -qsE '^[[:space:]]*(\[members\]|masters[[:space:]]*=)' /etc/orchestr8/*.toml /etc/orchestr8/*.d/*.toml &&
+    echo up=yes
+fi
 case $(readlink -f "$(command -v orchestr8)") in
   /usr/local/lib/orchestr8/*) echo program=yes; echo "file_version=$(readlink /usr/local/lib/orchestr8/current)" ;;
   ?*) echo program=yes ;;
 esac
 for role in master worker; do
   folder=$(setting $role data_dir)
-  pki=${folder:-/var/lib/orchestr8/$role}/pki
+  folder=${folder:-$state/$role}
+  pki=$folder/pki
+  test -e "$pki/ca.crt" || continue
   test -e "$pki/ca.key" || test -e "$pki/tls.crt" || continue
+  echo "$role.unfinished=$(cat "$folder/setup-unfinished" 2>/dev/null)"
   echo "$role.ca=$(base64 <"$pki/ca.crt" | tr -d '\n')"
-  echo "$role.name=$(setting $role name)"
+  name=$(setting $role name)
+  echo "$role.name=${name:-$(cat "${folder%/*}/master/raft/node-id" 2>/dev/null)}"
   echo "$role.unit=$(systemctl is-active orchestr8-$role)"
 done
 true"""
@@ -44,11 +55,16 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-
 
 @dataclass(frozen=True, slots=True)
 class JoinedRole:
-    """Describe a role that a host has joined in. ``authorities``: the CAs that it trusts, two while they change."""
+    """Describe a role that a host has joined in.
+
+    ``authorities`` are the CAs that it trusts, two while they change. ``unfinished`` is the setup command that was
+    interrupted, or "".
+    """
 
     name: str
     authorities: frozenset[bytes]
     is_running: bool = True
+    unfinished: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +129,7 @@ def parse_host(wanted: WantedHost, printed: str) -> SeenHost:
             said.get(f"{role}.name") or host_name,
             frozenset(_CERTIFICATE.findall(base64.b64decode(said[f"{role}.ca"]))),
             said.get(f"{role}.unit") in ("active", "reloading"),
+            said.get(f"{role}.unfinished", ""),
         )
         for role in ("master", "worker")
         if f"{role}.ca" in said

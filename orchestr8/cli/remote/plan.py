@@ -11,18 +11,33 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from orchestr8.cli.host import unfinished
 from orchestr8.cli.remote.cluster_file import WantedHost, parse_login
 from orchestr8.cli.remote.observed import ClusterState, SeenHost
 from orchestr8.config import HOST_NAME
 from orchestr8.errors import Conflict
 from orchestr8.release.manifest import ReleaseManifest, version_order
 
-Action = Literal["install", "start", "init", "delete node", "join", "back up", "replace", "upgrade", "uninstall"]
+Action = Literal[
+    "install",
+    "start",
+    "init",
+    "adopt",
+    "resume init",
+    "delete node",
+    "join",
+    "back up",
+    "replace",
+    "upgrade",
+    "uninstall",
+]
 
 _WORDS: dict[Action, str] = {
     "install": "install orchestr8",
     "start": "start its {role}",
     "init": "create the cluster, as master {name}",
+    "adopt": "adopt the cluster of `orchestr8 up` with its pods and volumes, as master {name}",
+    "resume init": "resume creating the cluster, as master {name}",
     "delete node": "delete node {name}, whose disk is gone",
     "join": "join as {role} {name}",
     "back up": "make a backup",
@@ -55,7 +70,12 @@ def masters_among(hosts: Sequence[SeenHost]) -> list[SeenHost]:
     """Return the hosts that are masters now, those that run first. Raises Conflict for hosts of several clusters."""
     joined = [(host, role) for name in ("master", "worker") for host in hosts if (role := host.roles.get(name))]
     _refuse(
-        f"{host} belongs to another cluster than {joined[0][0]}: leave it out, or type there: orchestr8 leave"
+        f"{host} belongs to another cluster than {joined[0][0]}"
+        + (
+            ", and clusters cannot be merged: omit one of them, and copy its objects with `orchestr8 export`"
+            if host.has_run_up or joined[0][0].has_run_up
+            else ": leave it out, or type there: orchestr8 leave"
+        )
         for host, role in joined
         if not role.authorities & joined[0][1].authorities
     )
@@ -77,6 +97,13 @@ def plan_growth(
         for host in hosts
         if role in host.wanted.roles and role in host.roles and not _runs(host, role)
     ]
+    # Repeating `join` completes an interrupted one, and also starts the role.
+    interrupted = [
+        (host, role)
+        for host in hosts
+        for role in host.wanted.roles
+        if role in host.roles and host.roles[role].unfinished == unfinished.JOIN
+    ]
     missing = [(host, role) for role in ("master", "worker") for host in hosts if _lacks(host, role)]
     if not any(host.roles for host in hosts):
         if not missing or missing[0][1] != "master":
@@ -88,6 +115,8 @@ def plan_growth(
             f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is a master"
             " of it: name one too, or bring the cluster back with `orchestr8 master init --restore`"
         )
+    elif founding := _resumed_founding(masters, hosts):
+        steps = founding
     elif cluster is None or not cluster.leader:
         steps = [step for step in stopped if step.role == "master"]
         if not steps:
@@ -95,12 +124,15 @@ def plan_growth(
     else:
         _refuse([*_removed(masters, cluster), *_names_taken(missing, cluster)])
         lost = [host for host, role in missing if role == "worker" and host.name_as(role) in cluster.nodes]
-        steps = [*stopped, *(SshStep("delete node", host, "worker") for host in lost), *_joins(missing)]
+        stopped = [step for step in stopped if (step.host, step.role) not in interrupted]
+        resumed = [SshStep("join", host, role) for host, role in interrupted]
+        steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_joins(missing)]
     bare = [host for host in hosts if any(step.host is host for step in steps) and _needs_program(host, program)]
     if bare:
         _refuse(_unfit_program(bare, program))
         assert program is not None
-        _refuse(_other_versions(cluster, program))
+        if not any(step.action == "adopt" for step in steps):
+            _refuse(_other_versions(cluster, program))
     return [*(SshStep("install", host) for host in bare), *steps]
 
 
@@ -117,6 +149,7 @@ def plan_upgrade(hosts: Sequence[SeenHost], cluster: ClusterState, program: Rele
     _refuse(
         [
             *_unfit(behind),
+            *(f"{host} is run by `orchestr8 up`: adopt it with `cluster create`" for host in behind if host.has_run_up),
             *_unfit_program(behind, program),
             *(() if cluster.leader else ("the cluster has no quorum: see `orchestr8 status`",)),
             *(f"master {name} is not among the hosts: name it too" for name in cluster.masters if name not in named),
@@ -199,11 +232,21 @@ def _joins(missing: Sequence[tuple[SeenHost, str]]) -> list[SshStep]:
     return [SshStep("join", host, role, host.wanted.address) for host, role in missing]
 
 
+def _resumed_founding(masters: Sequence[SeenHost], hosts: Sequence[SeenHost]) -> list[SshStep]:
+    """Return the step that completes a first master which `up` or an interrupted `master init` has left, if any."""
+    for host in masters:
+        if host.has_run_up:
+            return [SshStep("adopt", host, "master", _first_address(host, hosts))]
+        if host.roles["master"].unfinished in (unfinished.INIT, unfinished.INIT_WITH_WORKER):
+            return [SshStep("resume init", host, "master", host.wanted.address)]
+    return []
+
+
 def _needs_program(host: SeenHost, program: ReleaseManifest | None) -> bool:
-    """Return whether the host gets the file. One that has joined keeps its version until an upgrade."""
+    """Return whether the host gets the file. A member keeps its version until an upgrade, unless it is adopted."""
     if not (host.has_program and host.has_units):
         return True
-    return not host.roles and program is not None and host.file_version != program.version
+    return (not host.roles or host.has_run_up) and program is not None and host.file_version != program.version
 
 
 def _first_address(first: SeenHost, hosts: Sequence[SeenHost]) -> str:
@@ -218,8 +261,8 @@ def _unfit(hosts: Sequence[SeenHost]) -> Iterator[str]:
     for host in hosts:
         if not host.has_systemd:
             yield f"systemd does not run on {host}: set it up by hand, with `orchestr8 join`"
-        if host.has_run_up:
-            yield f"{host} is a cluster of its own, by `orchestr8 up`; to end that, there: orchestr8 uninstall --purge"
+        if host.has_run_up and host.wanted.roles == ("worker",):
+            yield f"{host} has the cluster of `orchestr8 up`: to keep and grow it, name the host in --masters too"
         if host.wanted.address and host.wanted.address not in host.addresses and not host.roles:
             yield f"{host} has no address {host.wanted.address}: take one of {', '.join(host.addresses)}"
         for role in (*host.wanted.roles, *host.roles):

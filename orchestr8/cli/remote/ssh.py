@@ -2,10 +2,16 @@
 
 A script is always one of ours. Whatever a user or a host has said is passed as its arguments, and secrets on its
 standard input. Each host is logged in to once; the host that this program runs on needs no login.
+
+A sudo password is requested at the terminal and kept only in memory. It reaches sudo as the first line of standard
+input, never through a command line, the environment or a file.
 """
 
 from __future__ import annotations
 
+import io
+import os
+import re
 import shlex
 import shutil
 import socket
@@ -15,14 +21,17 @@ import tempfile
 import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
+from typing import BinaryIO
 
 import click
 
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
 from orchestr8.names import host_name
+from orchestr8.terminal_text import sanitized
 
 _SSH_FAILED = 255
 _NO_SUDO = 254
@@ -30,11 +39,23 @@ _ASK_SECONDS = 300
 _RUN_SECONDS = 3600
 _LINE_BYTES = 4096
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/orchestr8/bin"
-# sudo would drop the variable, and set a PATH of its own.
-_AS_ROOT = (
-    f'set -- env PATH={_PATH} "SSH_CONNECTION=$SSH_CONNECTION" sh -ec "$@"; [ "$(id -u)" = 0 ] && exec "$@"; '
-    f'sudo -n true || exit {_NO_SUDO}; exec sudo -n -H "$@"'
+_PASSWORD_TRIES = 3
+_END_OF_PASSWORD = "orchestr8-input-follows"
+# sudo would drop SSH_CONNECTION and set its own PATH. Without SUDO_UID the login user gets no kubeconfig on the host.
+_ENVIRONMENT = f'set -- env -u SUDO_UID PATH={_PATH} "SSH_CONNECTION=$SSH_CONNECTION" sh -ec "$@"; '
+_AS_ROOT = _ENVIRONMENT + (
+    f'[ "$(id -u)" = 0 ] && exec "$@"; LC_ALL=C sudo -n true || exit {_NO_SUDO}; exec sudo -n -H "$@"'
 )
+# -k makes sudo ignore cached credentials. If it still leaves the password unread, the script must not get it.
+_WITH_PASSWORD = _ENVIRONMENT + (
+    'exec sudo -S -k -p "" -H sh -c '
+    f"""'while read -r line && [ "$line" != {_END_OF_PASSWORD} ]; do :; done; exec "$@"' sh "$@\""""
+)
+_CHECK_PASSWORD = 'LC_ALL=C exec sudo -S -k -p "" true'
+_NEEDS_PASSWORD = re.compile(r"(password|authentication) is required")
+_WRONG_PASSWORD = re.compile(r"try again|incorrect password")
+# Cloud images print this instead of running root's command. Some of them then exit with 0.
+_OTHER_USER = re.compile(r'^Please login as the (?:user "([\w.-]+)"|([\w.-]+) user) rather than', re.MULTILINE)
 
 
 class Ssh:
@@ -49,22 +70,28 @@ class Ssh:
             *([] if may_ask() else ["-oBatchMode=yes"]),
         ]
         self._used: set[Login] = set()
+        self._passwords: dict[Login, str] = {}
+        self._prompting = threading.Lock()
 
     def ask(self, login: Login, script: str, *arguments: str, stdin: bytes = b"") -> str:
         """Return what the script prints."""
-        command = self.command(login, script, arguments)
-        try:
-            done = subprocess.run(command, input=stdin, capture_output=True, timeout=_ASK_SECONDS, check=False)
-        except subprocess.TimeoutExpired as error:
-            raise Failure(f"{login}: no answer within {_ASK_SECONDS} s", "", TIMED_OUT) from error
+        done = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
+        if done.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_last_words(done)) and may_ask():
+            self._ask_for_password(login)
+            done = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
+        printed = done.stdout.decode(errors="replace")
+        if other := _OTHER_USER.search(printed):
+            user = other[1] or other[2]
+            hint = f"log in as {user}: name the host {replace(login, user=user)}, or add --ssh-user {user}"
+            raise Failure(f"{login}: {sanitized(printed.strip()[-_LINE_BYTES:])}", hint, DENIED)
         if done.returncode != 0:
-            raise _failure(login, done.returncode, done.stderr.decode(errors="replace").strip()[-_LINE_BYTES:])
-        return done.stdout.decode(errors="replace")
+            raise _failure(login, done.returncode, _last_words(done))
+        return printed
 
     def run(self, login: Login, script: str, *arguments: str, stdin: bytes | Path = b"") -> None:
         """Show what the script prints, line by line behind the name of the host."""
         command, last_lines = self.command(login, script, arguments), deque[str](maxlen=1)
-        with _readable(stdin) as source:
+        with _readable(self._password_input(login), stdin) as source:
             process = subprocess.Popen(command, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         limit = threading.Timer(_RUN_SECONDS, process.kill)
         limit.daemon = True
@@ -82,7 +109,31 @@ class Ssh:
             raise _failure(login, process.returncode, "".join(last_lines) if is_ours else "failed, as said above")
 
     def command(self, login: Login, script: str, arguments: Sequence[str]) -> list[str]:
-        words = ["sh", "-c", _AS_ROOT, "sh", script, "sh", *arguments]
+        become_root = _WITH_PASSWORD if login in self._passwords else _AS_ROOT
+        return self._on_host(login, ["sh", "-c", become_root, "sh", script, "sh", *arguments])
+
+    def _password_input(self, login: Login) -> bytes:
+        return f"{self._passwords[login]}\n{_END_OF_PASSWORD}\n".encode() if login in self._passwords else b""
+
+    def _ask_for_password(self, login: Login) -> None:
+        """Prompt until sudo on the host accepts a password. Another host's password is sent only on request."""
+        with self._prompting:
+            previous = next(reversed(self._passwords.values()), None)
+            prompt = f"sudo password for {login}" + (" (Enter for the previous one)" if previous else "")
+            for _ in range(_PASSWORD_TRIES):
+                password = click.prompt(prompt, default=previous, show_default=False, hide_input=True, err=True)
+                done = _capture(login, self._on_host(login, ["sh", "-c", _CHECK_PASSWORD]), f"{password}\n".encode())
+                if done.returncode == 0:
+                    self._passwords[login] = password
+                    return
+                if not _WRONG_PASSWORD.search(_last_words(done)):
+                    break
+                click.echo(f"{login}: sudo did not accept the password", err=True)
+        if done.returncode == _SSH_FAILED:
+            raise _failure(login, done.returncode, _last_words(done))
+        raise Failure(f"{login}: {_last_words(done)}", "log in as root, or as a user who may use sudo", DENIED)
+
+    def _on_host(self, login: Login, words: list[str]) -> list[str]:
         if is_this_host(login):
             return words
         if shutil.which("ssh") is None:
@@ -130,22 +181,41 @@ def is_this_host(login: Login) -> bool:
         return probe.connect_ex((address[0], 22)) == 0 and probe.getsockname()[0] == address[0]
 
 
+def _capture(login: Login, command: Sequence[str], stdin: bytes) -> subprocess.CompletedProcess[bytes]:
+    try:
+        return subprocess.run(command, input=stdin, capture_output=True, timeout=_ASK_SECONDS, check=False)
+    except subprocess.TimeoutExpired as error:
+        raise Failure(f"{login}: no answer within {_ASK_SECONDS} s", "", TIMED_OUT) from error
+
+
+def _last_words(done: subprocess.CompletedProcess[bytes]) -> str:
+    """Return why a command failed. A forced command or a login shell such as nologin explains that on stdout."""
+    text = (done.stderr.strip() or done.stdout.strip()).decode(errors="replace")[-_LINE_BYTES:]
+    return sanitized(text) or f"the command exited with code {done.returncode} and printed nothing"
+
+
 @contextmanager
-def _readable(content: bytes | Path) -> Iterator[int]:
-    """Yield a descriptor to read the content from."""
-    if isinstance(content, Path):
-        with content.open("rb") as file:
-            yield file.fileno()
-        return
-    with tempfile.TemporaryFile() as nameless:
-        nameless.write(content)
-        nameless.seek(0)
-        yield nameless.fileno()
+def _readable(head: bytes, content: bytes | Path) -> Iterator[int]:
+    """Yield a descriptor that delivers ``head`` and then ``content``. It is a pipe, so no secret reaches the disk."""
+
+    def feed(source: BinaryIO, descriptor: int) -> None:
+        with suppress(BrokenPipeError), source, os.fdopen(descriptor, "wb") as pipe:
+            pipe.write(head)
+            shutil.copyfileobj(source, pipe)
+
+    source = content.open("rb") if isinstance(content, Path) else io.BytesIO(content)
+    reading, writing = os.pipe()
+    threading.Thread(target=feed, args=(source, writing), daemon=True).start()
+    try:
+        yield reading
+    finally:
+        os.close(reading)
 
 
 def _failure(login: Login, code: int, words: str) -> Failure:
     if code == _SSH_FAILED:
         return Failure(f"{login}: {words}", f"see that this logs in without a question: ssh ssh://{login}", UNREACHABLE)
     if code == _NO_SUDO:
-        return Failure(f"{login}: {words}", "log in as root, or as a user whose sudo needs no password", DENIED)
+        hint = "run this in a terminal to enter the password, or log in as root or a user whose sudo needs no password"
+        return Failure(f"{login}: {words}", hint, DENIED)
     return Failure(f"{login}: {words}", "", code if 1 < code < 12 else FAILED)

@@ -12,18 +12,20 @@ from typing import TypeVar
 
 import click
 
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.failures import DENIED, TIMED_OUT, Failure
 from orchestr8.cli.remote import observed
 from orchestr8.cli.remote.cluster_file import WantedHost
 from orchestr8.cli.remote.observed import ClusterState, SeenHost
 from orchestr8.cli.remote.plan import SshStep, masters_among, without_doubles
 from orchestr8.cli.remote.ssh import Ssh, is_this_host, may_ask
 from orchestr8.release.file import read_manifest
+from orchestr8.terminal_text import sanitized
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 _AT_ONCE = 5
+_SHOWN_CHARACTERS = 500
 _HEALTHY_SECONDS = 180.0
 _POLL_SECONDS = 2.0
 
@@ -37,6 +39,16 @@ _RUN_FILE = _WITH_INPUT + 'XDG_CACHE_HOME=$folder sh "$folder/input" "$@"'
 _UPGRADE = (
     _WITH_INPUT + 'orchestr8 kubeconfig >"$folder/access"; KUBECONFIG=$folder/access orchestr8 upgrade "$folder/input"'
 )
+# On a slow host a start can time out, after which systemd tries again. A crash ends the wait.
+_START = """unit=orchestr8-$1; systemctl enable --quiet "$unit"
+for try in $(seq 20); do
+  systemctl start "$unit" && exit
+  case $(systemctl is-active "$unit"):$(systemctl show -P Result "$unit") in
+    active:* | *activating:timeout | *activating:watchdog | *activating:success) echo "$unit is still starting" ;;
+    *) exit 1 ;;
+  esac
+done
+exit 1"""
 # What a run that was interrupted has kept is what worked last.
 _KEPT = "/var/lib/orchestr8/before-upgrade.tar"
 _KEEP = f"""test -e {_KEPT} && exit; mkdir -p /var/lib/orchestr8; cd /
@@ -62,7 +74,12 @@ class Hosts:
         """Add these hosts, as they are now. Raises Conflict if they are of several clusters."""
 
         def look(host: WantedHost) -> SeenHost:
-            return observed.parse_host(host, self._ssh.ask(host.login, observed.HOST_SCRIPT))
+            printed = self._ssh.ask(host.login, observed.HOST_SCRIPT)
+            if "host_name=" not in printed:
+                answer = sanitized(printed.strip()[-_SHOWN_CHARACTERS:]) or "no output"
+                hint = "log in as a user who has a shell there: --ssh-user USER"
+                raise Failure(f"{host.login}: the login does not run commands: {answer}", hint, DENIED)
+            return observed.parse_host(host, printed)
 
         seen = _on_each(look, wanted, at_once=1 if may_ask() else _AT_ONCE)  # ssh's questions come one at a time
         self.all = without_doubles([*(host for host in self.all if host.wanted not in wanted), *seen])
@@ -99,10 +116,10 @@ class Hosts:
             case "install":
                 self._install(host, host.wanted.roles)
             case "start":
-                run(login, 'systemctl enable --quiet --now "orchestr8-$1"', step.role)
-            case "init":
-                address = [f"--address={step.address}"] if step.address else []
-                run(login, _ORCHESTR8, "master", "init", "--start", "--no-tokens", f"--name={name}", *address)
+                run(login, _START, step.role)
+            case "init" | "adopt" | "resume init":
+                options = [f"--name={name}", *([f"--address={step.address}"] if step.address else [])]
+                run(login, _ORCHESTR8, "master", "init", "--start", "--no-tokens", *options)
                 self._master = host
             case "delete node":
                 self._as_administrator("delete", "node", name, "--timeout=2m")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any
 import click
 import msgspec
 
+from orchestr8.cli import advice
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
@@ -24,7 +26,7 @@ from orchestr8.names import host_name
 from orchestr8.release import file, keys, tree
 
 _USUAL_FILE = Path("cluster.toml")
-_ROUNDS = 3  # stopped masters are started, then the rest is done, then nothing is left
+_ROUNDS = 4  # the first master is completed, stopped masters are started, then the rest is done, then nothing is left
 _existing_file = click.Path(path_type=Path, exists=True, dir_okay=False)
 _program_option = click.option(
     "--program", type=_existing_file, metavar="FILE", help="The file that hosts get; default: the one that runs."
@@ -111,9 +113,10 @@ Examples:
 @_program_option
 @kubeconfig_option
 def create(request: _Request, program: Path | None, kubeconfig: str | None) -> None:
-    """Install orchestr8 on hosts and make them a cluster. What they are already stays as it is."""
+    """Install orchestr8 on hosts and make them a cluster. A cluster of `orchestr8 up` is adopted."""
     import yaml
 
+    from orchestr8.cli.host import sudo_user
     from orchestr8.pki.kubeconfig import merge_into_file
 
     if not request.described.masters:
@@ -125,10 +128,13 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
         click.echo(f"not named here, and left as they are: {', '.join(others)}; to remove one: orchestr8 node remove")
     path = kubeconfig_path(kubeconfig)
     is_on_master = any(ssh.is_this_host(host.wanted.login) for host in plan.masters_among(hosts.all))
-    if not (is_on_master and path.exists() and path == default_kubeconfig()):
-        added = merge_into_file(path, yaml.safe_load(hosts.kubeconfig()), switch=False)
+    document = yaml.safe_load(hosts.kubeconfig())
+    if not (is_on_master and os.geteuid() == 0 and path.exists() and path == default_kubeconfig()):
+        added = merge_into_file(path, document, switch=False)
         click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
-    click.echo("Next:  orchestr8 status")
+    for line in sudo_user.share_kubeconfig(document, path):
+        click.echo(line)
+    click.echo(f"Next:  {advice.program()} status")
 
 
 @cluster.command(

@@ -20,14 +20,21 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from orchestr8.cli import advice
 from orchestr8.cli.cluster import Cluster, reporting_errors
 from orchestr8.cli.failures import TIMED_OUT, Failure, needs_root
-from orchestr8.cli.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
+from orchestr8.cli.local_master import (
+    kubeconfig_document,
+    kubeconfig_hints,
+    kubeconfig_option,
+    kubeconfig_path,
+    local_authorities,
+)
 from orchestr8.cli.verbs import masters
 from orchestr8.cli.verbs.init import init
 from orchestr8.cli.verbs.recover import recover
 from orchestr8.client.access import default_kubeconfig
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import ConfigError, Orchestr8Error
 from orchestr8.names import host_name
 
 if TYPE_CHECKING:
@@ -73,14 +80,18 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
     needs_root("up")
     with reporting_errors(of_api=False):
         from orchestr8 import config
+        from orchestr8.cli.host import sudo_user
         from orchestr8.cli.host.installation import prepare_for_up
+        from orchestr8.master import state_lock
 
         with _loading_role():
             from orchestr8.up import run_up
 
         host = name or host_name()
-        prepare_for_up(host, data_dir)
         base = data_dir or config.STATE_DIR
+        if state_lock.is_held(base / "master"):  # checked first, so that the running master's files stay unchanged
+            raise ConfigError(f"a master runs on {base / 'master'} already; to see its cluster: orchestr8 status")
+        prepare_for_up(host, data_dir)
         load = functools.partial(
             config.load_master,
             options["config"],
@@ -97,30 +108,38 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
             }
         )
         path = kubeconfig_path(kubeconfig)
+        notes: list[str] = []
+
+        def before_start(settings: MasterSettings) -> None:
+            document = kubeconfig_document(settings, None, for_this_host=True, running=False)
+            notes.extend(sudo_user.share_kubeconfig(document, path, local_authorities(settings).lineage))
+            if data_dir is None and config.SYSTEMD_DIR.is_dir():
+                adopt = advice.as_root(f"{advice.program()} master init --worker")
+                notes.append(f"To keep this cluster running after a reboot, or to add hosts:  {adopt}")
 
         async def role(lifetime: Lifetime) -> None:
-            await run_up(master, worker, path, lifetime, _at_ready)
+            await run_up(master, worker, path, lifetime, functools.partial(_at_ready, notes=notes), before_start)
 
         click.echo("starting a cluster of this host ...", err=True)
         _run(role, load, master.master.stop_grace_seconds, role="up", node=host)
 
 
-def _at_ready(added: MergedKubeconfig) -> None:
+def _at_ready(added: MergedKubeconfig, notes: list[str]) -> None:
     """Print the first steps. A link to log in goes only to a terminal, because a log would keep it."""
     if not sys.stderr.isatty():
-        _print_first_steps(added, "  orchestr8 dashboard")
+        _print_first_steps(added, "  orchestr8 dashboard", notes)
         return
 
     def print_with_link() -> None:
         from orchestr8.cli.verbs.dashboard import link_line
 
         with closing(Cluster([added.path], added.context, None)) as cluster:
-            _print_first_steps(added, link_line(cluster))
+            _print_first_steps(added, link_line(cluster), notes)
 
     threading.Thread(target=print_with_link, daemon=True).start()  # this thread has to answer the request
 
 
-def _print_first_steps(added: MergedKubeconfig, dashboard_line: str) -> None:
+def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list[str]) -> None:
     """Print what a newcomer types next."""
     lines = [
         "",
@@ -130,6 +149,7 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str) -> None:
         "  orchestr8 apply -f web.yaml --wait",
         dashboard_line,
         *kubeconfig_hints(added, default_kubeconfig()),
+        *notes,
         "^C stops orchestr8; its pods run on.",
         "",
     ]

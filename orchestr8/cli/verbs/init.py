@@ -12,17 +12,26 @@ from typing import TYPE_CHECKING
 
 import click
 
+from orchestr8.cli import advice
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import Failure, must_be_writable
+from orchestr8.cli.failures import Failure, must_be_writable, needs_root
 from orchestr8.cli.files import read_text
 from orchestr8.cli.local_master import kubeconfig_option, kubeconfig_path
-from orchestr8.cli.verbs.join import add_worker_to_master, start_option, wants_start, write_own_kubeconfig
+from orchestr8.cli.verbs.join import (
+    DROP_IN,
+    add_worker_to_master,
+    start_advice,
+    start_option,
+    wants_start,
+    write_own_kubeconfig,
+)
 from orchestr8.names import host_name, host_port
 from orchestr8.release.tree import running_tree
 
 if TYPE_CHECKING:
     from orchestr8.backup.new_cluster import NewCluster
     from orchestr8.backup.recovery_keys import RecoveryKey
+    from orchestr8.cli.host.first_master import EarlierSetup
     from orchestr8.config import MasterSettings
 
 _FURTHER_MASTERS = 2
@@ -39,6 +48,7 @@ Examples (as root):
   ./orchestr8 master init              installs, starts, and prints the lines with which further hosts join
   ./orchestr8 master init --worker     and runs pods on this host too
   ./orchestr8 master init --address 10.0.0.1 --no-start    to change settings before the first start
+After a failure, repeat the command to resume. After `orchestr8 up`, it adopts that cluster with its pods and volumes.
 """
 )
 @click.option("--name", metavar="NAME", help="Name of this master; default: the host name.")
@@ -96,17 +106,15 @@ def init(
     """
     with reporting_errors(of_api=False):
         from orchestr8 import config as configuration
-        from orchestr8.backup import recovery_keys
-        from orchestr8.cli.host import installation
+        from orchestr8.cli.host import adoption, first_master, installation, unfinished
         from orchestr8.cli.verbs.token import member_line
-        from orchestr8.pki import ca, files
 
         file = config or configuration.CONFIG_DIR / "master.toml"
         # Settings in an existing file hold; without one the defaults do.
-        existing = configuration.load_master(file).master if file.exists() else configuration.MasterSection()
-        folder = data_dir or Path(existing.data_dir)
-        must_be_writable(file.parent, folder)
+        existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
+        folder = data_dir or Path(existing.master.data_dir)
         if restore is not None:
+            must_be_writable(file.parent, folder)
             if members:
                 raise click.UsageError("--member comes from the backup: leave it out with --restore")
             if start or also_worker:
@@ -119,66 +127,124 @@ def init(
         if members and also_worker:
             raise click.UsageError("--worker needs a quorum: leave out --member, the other masters can join without it")
         starts = wants_start(start, both_roles=also_worker, has_own_places=bool(data_dir or config))
+        if starts:
+            needs_root("master init")
+        must_be_writable(file.parent, folder)
         if address is None and not starts:
             raise click.UsageError(_GIVE_ADDRESS)
-        if files.load_authority(folder / "pki") is not None:
-            raise Failure(
-                f"{folder}/pki has a CA already: this master was set up before", "run it: orchestr8 master", 4
-            )
-        host = name or host_name()
         others = _members(members)
+        earlier = first_master.find_earlier_setup(file, folder)
+        _refuse_unless_resumable(earlier, folder, starts=starts, also_worker=also_worker)
+        host = first_master.choose_name(earlier, name, others)
+        also_worker = also_worker or (starts and earlier.has_worker)
         if starts:
             installation.prepare_for(["master", "worker"] if also_worker else ["master"], "master init", host, data_dir)
-        own = address or _own_address()
-        settings = _write_settings(
-            file, _master_toml(host, own, {host: host_port(own, existing.rpc_port), **others}, data_dir)
-        )
-        files.save_authority(folder / "pki", ca.create(dt.datetime.now(dt.UTC)))
-        new_key = recovery_keys.new(random.SystemRandom())
-        recovery_keys.save(folder / "pki", [new_key])
-        click.echo(f"the cluster's CA made in {folder}/pki")
-        write_own_kubeconfig(settings, kubeconfig_path(kubeconfig))
-        click.echo(
-            "\nRecovery key, shown once; keep it where the cluster is not, for backups when all masters are lost:"
-        )
-        click.echo(f"  {new_key.text()}")
+        own = address or _own_address(earlier.address)
+        if earlier.is_from_up:
+            click.echo("adopting the cluster of `orchestr8 up` with its pods and volumes")
+            adoption.keep_settings()
+            existing = configuration.load_master()
+        elif earlier.has_ca:
+            click.echo(f"resuming the setup of master {host}")
+        text = _master_toml(host, own, {host: host_port(own, existing.master.rpc_port), **others}, data_dir)
+        _check_settings(file, text)
+        unfinished.begin(folder, unfinished.INIT_WITH_WORKER if also_worker else unfinished.INIT)
+        if earlier.is_from_up:
+            _write_adopted_worker_settings(host, host_port(own, existing.master.rpc_port), address)
+        settings, is_changed = _write_settings(file, text)
+        _create_keys(folder, has_ca=earlier.has_ca, settings=settings, kubeconfig=kubeconfig_path(kubeconfig))
         for member in others:
             click.echo(
                 f"\nOn {member} (good for one hour, once, while this master runs):\n  {member_line(member, None, file)}"
             )
         if starts:
-            _start(settings, address, also_worker=also_worker, with_tokens=not (no_tokens or others))
-            return
-        click.echo(
-            "\nRun it:         orchestr8 install && systemctl enable --now orchestr8-master    (or: orchestr8 master)"
-        )
-        click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+            if earlier.has_worker:
+                adoption.stop_up()
+            with_tokens = not (no_tokens or others)
+            _start(settings, address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed)
+        else:
+            foreground = advice.as_root(f"{advice.program()} master")
+            click.echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
+            click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+        unfinished.finish(folder)
 
 
-def _own_address() -> str:
+def _refuse_unless_resumable(earlier: EarlierSetup, folder: Path, *, starts: bool, also_worker: bool) -> None:
+    """Raise Failure if the state directory holds a master that this command has nothing to add to."""
+    from orchestr8.cli.host import units
+
+    if not earlier.has_ca or earlier.is_resumable(starts=starts, also_worker=also_worker):
+        return
+    hint = f"run it: {start_advice('master')}"
+    if earlier.is_from_up:
+        command = advice.as_root(advice.program())
+        hint = f"run it: {command} up; to add hosts meanwhile: orchestr8 token create"
+        if earlier.is_in_default_place and units.systemd_runs():
+            hint = f"to adopt this cluster of `orchestr8 up`: {command} master init --worker"
+    elif "master" in units.active_roles():
+        hint = "it is running: orchestr8 status; to add hosts: orchestr8 token create"
+    raise Failure(f"{folder}/pki has a CA already: this master was set up before", hint, 4)
+
+
+def _create_keys(folder: Path, *, has_ca: bool, settings: MasterSettings, kubeconfig: Path) -> None:
+    """Create the CA, the recovery key and the kubeconfig. Existing keys are kept."""
+    from orchestr8.backup import recovery_keys
+    from orchestr8.pki import ca, files
+
+    if not has_ca:
+        files.save_authority(folder / "pki", ca.create(dt.datetime.now(dt.UTC)))
+        click.echo(f"the cluster's CA made in {folder}/pki")
+    keys = recovery_keys.load(folder / "pki")
+    if not keys:
+        keys = (recovery_keys.new(random.SystemRandom()),)
+        recovery_keys.save(folder / "pki", keys)
+    write_own_kubeconfig(settings, kubeconfig)
+    click.echo("\nRecovery key, shown once; keep it where the cluster is not, for backups when all masters are lost:")
+    click.echo(f"  {keys[0].text()}")
+
+
+def _write_adopted_worker_settings(master_name: str, master_address: str, chosen_address: str | None) -> None:
+    """Write the settings that `join` would have written for the worker, which already has its certificate."""
+    from orchestr8 import config
+    from orchestr8.cli.host import adoption
+    from orchestr8.pki import files
+    from orchestr8.settings_sources import as_toml
+
+    worker = {
+        "name": adoption.node_name() or master_name,
+        "masters": [master_address],
+        "address": chosen_address or adoption.saved_address("worker") or None,
+    }
+    text = as_toml("Written by `orchestr8 master init`.", {"worker": worker})
+    files.write_private(config.CONFIG_DIR / "worker.d" / DROP_IN, text.encode(), mode=0o644)
+
+
+def _own_address(preferred: str) -> str:
     import trio
 
     from orchestr8.worker.network import host_address
 
-    address = trio.run(host_address.initial_node_ip, "", host_address.TEST_NET_IP)
+    address = trio.run(host_address.initial_node_ip, preferred, host_address.TEST_NET_IP)
     if ipaddress.ip_address(address).is_loopback:
         raise click.UsageError(_GIVE_ADDRESS)
     return address
 
 
-def _start(settings: MasterSettings, chosen_address: str | None, *, also_worker: bool, with_tokens: bool) -> None:
+def _start(
+    settings: MasterSettings, chosen_address: str | None, *, also_worker: bool, with_tokens: bool, restart: bool
+) -> None:
     """Start the roles, and print the lines with which further hosts join."""
     from orchestr8.cli.host import access, roles
     from orchestr8.cli.verbs.token import create_token
 
     click.echo()
-    roles.start_master(settings)
+    roles.start_master(settings, restart=restart)
     if also_worker:
-        add_worker_to_master(settings.master.name, chosen_address)
+        add_worker_to_master(settings.master.name, chosen_address, restart=restart)
         click.echo("\nA first application:\n  orchestr8 example | orchestr8 apply -f - --wait")
     if not with_tokens:
         return
-    join = f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}"
+    join = advice.as_root(f"{'./' if running_tree() else ''}orchestr8 join {settings.members[settings.master.name]}")
     start, as_master = "" if running_tree() else " --start", "--master --worker" if also_worker else "--master"
     with access.as_administrator(settings) as cluster:
         for_masters, _ = create_token(cluster, "master", uses=_FURTHER_MASTERS, ttl="1h")
@@ -208,19 +274,28 @@ def _master_toml(name: str, address: str, members: dict[str, str], data_dir: Pat
     return "\n".join(lines) + "\n"
 
 
-def _write_settings(file: Path, text: str) -> MasterSettings:
-    """Check the settings, then write them. In a file that exists the other settings stay."""
+def _check_settings(file: Path, text: str) -> None:
     from orchestr8 import config
-    from orchestr8.pki import files
 
     with tempfile.TemporaryDirectory() as folder:
         trial = Path(folder) / file.name
         trial.write_text(text, encoding="utf-8")
         config.load_master(trial)
-    target = file.with_suffix(".d") / _DROP_IN if file.exists() else file
-    files.write_private(target, text.encode(), mode=0o644)
-    click.echo(f"settings written to {target}")
-    return config.load_master(file)
+
+
+def _write_settings(file: Path, text: str) -> tuple[MasterSettings, bool]:
+    """Write the settings beside those that exist. Return all settings, and whether they have changed."""
+    from orchestr8 import config
+    from orchestr8.pki import files
+
+    drop_in = file.with_suffix(".d") / _DROP_IN
+    latest = drop_in if drop_in.exists() else file
+    is_changed = not file.exists() or latest.read_bytes() != text.encode()
+    if is_changed:
+        target = drop_in if file.exists() else file
+        files.write_private(target, text.encode(), mode=0o644)
+        click.echo(f"settings written to {target}")
+    return config.load_master(file), is_changed
 
 
 def restore_cluster(
@@ -268,7 +343,7 @@ def print_restored(done: NewCluster, name: str, config_file: Path) -> None:
     )
     if done.aside is not None:
         click.echo(f"what was here before is in {done.aside}; delete it when all is well")
-    click.echo("\nRun it:  orchestr8 install && systemctl enable --now orchestr8-master    (or: orchestr8 master)")
+    click.echo(f"\nRun it:  {start_advice('master')}    (or: {advice.as_root(f'{advice.program()} master')})")
     for other in done.members:
         if other != name:
             click.echo(

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli import checks, output
+from orchestr8.cli import advice, checks, output
 from orchestr8.cli.failures import Failure, needs_root
 from orchestr8.cli.host import installation, packages, units
 from orchestr8.upgrade.systemd import unit_of
@@ -56,7 +56,9 @@ def install(roles: tuple[str, ...], unit_dir: Path) -> None:
 
 def _next_steps() -> str:
     if active := units.active_roles():
-        return f"Next, for what runs to take this version:  systemctl restart {' '.join(map(unit_of, active))}"
+        restart = advice.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
+        return f"Next, for what runs to take this version:  {restart}"
+    program = advice.as_root(advice.program())
     if not units.systemd_runs():
-        return "systemd does not run here. Next:  orchestr8 up"
-    return "Next:  orchestr8 up (in the foreground), orchestr8 master init (a first master), or a line for joining"
+        return f"systemd does not run here. Next:  {program} up"
+    return f"Next, unless this host is to join an existing cluster:  {program} master init --worker"

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli import output
+from orchestr8.cli import advice, output
 from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import UNREACHABLE, Failure, must_be_writable
+from orchestr8.cli.failures import UNREACHABLE, Failure, must_be_writable, needs_root
 from orchestr8.cli.files import read_text
-from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints
+from orchestr8.cli.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Unavailable
 from orchestr8.names import host_name, host_port, with_port
@@ -85,8 +85,8 @@ def join(
 ) -> None:
     """Join this host to a cluster, as a worker or another master."""
     from orchestr8 import config
-    from orchestr8.cli.host import installation, units
-    from orchestr8.pki import files, join_tokens
+    from orchestr8.cli.host import installation, unfinished
+    from orchestr8.pki import ca, files, join_tokens
 
     if token is not None and token_file is not None:
         raise click.UsageError("give the token once: as TOKEN or with --token-file")
@@ -97,32 +97,72 @@ def join(
     where = _with_port(address)
     folder = (data_dir or config.STATE_DIR / role) / "pki"
     drop_in = (config_dir or config.CONFIG_DIR) / f"{role}.d" / DROP_IN
+    if starts:
+        needs_root("join")
     with reporting_errors(of_api=False):
         must_be_writable(folder, drop_in.parent)  # all is checked before the token is used up
-        if files.load_identity(folder) is not None and not force:
-            hint = f"to start it: systemctl enable --now {unit_of(role)}; to join another cluster, add --force"
-            raise Failure(f"this host has joined already ({folder})", hint, 4)
+        identity = None if force else files.load_identity(folder)
+        if identity is not None and unfinished.command_in(folder.parent) != unfinished.JOIN:
+            raise _joined_already(role, folder)
         chosen_address = own_address or _route_address(where)
         parsed = join_tokens.parse(_token(token, token_file))
+        if identity is not None and parsed.ca_sha256 not in map(ca.spki_sha256, ca.split_bundle(identity.ca_pem)):
+            raise _joined_already(role, folder)
         if starts:
             installation.prepare_for(roles, "join", host, data_dir)
-        joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
-        saved_address = chosen_address if role == "master" else own_address
-        _save(joined, folder, drop_in, _settings(role, host, saved_address, joined, data_dir))
-        click.echo(f"joined as {role} {host}; identity in {folder}, settings in {drop_in}")
+        if identity is None:
+            joined = _join_cluster(where, parsed, host, chosen_address, role == "master", learner)
+            saved_address = chosen_address if role == "master" else own_address
+            unfinished.begin(folder.parent, unfinished.JOIN)
+            _save(joined, folder, drop_in, _settings(role, host, saved_address, joined, data_dir))
+            click.echo(f"joined as {role} {host}; identity in {folder}, settings in {drop_in}")
+        else:
+            host = _resumed_name(role, drop_in, name, own_address)
+            click.echo(f"resuming the setup of {role} {host}, which has joined already")
         if starts:
-            _start(roles, host, own_address, must_vote=not learner)
-            return
+            _start(roles, host, own_address, must_vote=not learner, restart=identity is None)
+        unfinished.finish(folder.parent)
+    if starts:
+        return
     if role == "worker":
         _warn_about_requirements()
-    unit = unit_of(role)
-    if (units.UNIT_DIR / unit).exists():
-        click.echo(f"start it:  systemctl enable --now {unit}")
-    else:
-        click.echo(
-            f"start it:  orchestr8 install && systemctl enable --now {unit}"
-            f"    (or, in the foreground: orchestr8 {role})"
-        )
+    foreground = advice.as_root(f"{advice.program()} {role}")
+    click.echo(f"start it:  {start_advice(role)}    (or, in the foreground: {foreground})")
+
+
+def start_advice(role: str) -> str:
+    """Return the command line that starts a role which has been set up."""
+    from orchestr8.cli.host import units
+
+    enable = advice.as_root(f"systemctl enable --now {unit_of(role)}")
+    if (units.UNIT_DIR / unit_of(role)).exists():
+        return enable
+    return f"{advice.as_root(f'{advice.program()} install')} && {enable}"
+
+
+def _joined_already(role: str, folder: Path) -> Failure:
+    from orchestr8 import config
+    from orchestr8.cli.host import adoption
+
+    hint = f"to start it: {start_advice(role)}; to join another cluster and give up this one's pods, add --force"
+    if folder.parents[1] == config.STATE_DIR and adoption.is_cluster_of_up(
+        config.load_master(), config.STATE_DIR / "master"
+    ):
+        adopt = advice.as_root(f"{advice.program()} master init --worker")
+        hint = f"it has the cluster of `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
+    return Failure(f"this host has joined already ({folder})", hint, 4)
+
+
+def _resumed_name(role: str, drop_in: Path, name: str | None, own_address: str | None) -> str:
+    """Return the name that this host joined with. Raises Failure if the options now ask for another identity."""
+    from orchestr8.settings_sources import read_file
+
+    saved = read_file(drop_in)[role]
+    for option, given, key in (("--name", name and name.lower(), "name"), ("--own-address", own_address, "address")):
+        if given and given != saved.get(key):
+            hint = f"omit {option} to resume, or join again with a new token and --force"
+            raise Failure(f"this host has joined already, and not with {option} {given}", hint, 4)
+    return str(saved["name"])
 
 
 def wants_start(start: bool | None, *, both_roles: bool, has_own_places: bool) -> bool:
@@ -134,7 +174,7 @@ def wants_start(start: bool | None, *, both_roles: bool, has_own_places: bool) -
     return installation.will_start(both_roles or start, has_own_places=has_own_places)
 
 
-def add_worker_to_master(name: str, own_address: str | None) -> None:
+def add_worker_to_master(name: str, own_address: str | None, *, restart: bool = True) -> None:
     """Make the host of a running master a worker too, unless it is one, and start that."""
     from orchestr8 import config
     from orchestr8.cli.host import access, roles
@@ -148,42 +188,47 @@ def add_worker_to_master(name: str, own_address: str | None) -> None:
         if identity is None or set(trusted).isdisjoint(ca.split_bundle(identity.ca_pem)):
             token, _ = create_token(cluster, "worker", uses=1, ttl=None, name=name)
             joined = _join_cluster(config.own_rpc_address(master), token, name, "", as_master=False, learner=False)
-            drop_in = config.CONFIG_DIR / "worker.d" / DROP_IN
+            drop_in, restart = config.CONFIG_DIR / "worker.d" / DROP_IN, True
             _save(joined, folder, drop_in, _settings("worker", name, own_address, joined, None))
-    roles.start_worker(config.load_worker())
+    roles.start_worker(config.load_worker(), restart=restart)
 
 
-def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: bool) -> None:
+def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: bool, restart: bool) -> None:
     from orchestr8 import config
     from orchestr8.cli.host import roles
 
     if "master" not in wanted:
-        roles.start_worker(config.load_worker())
+        roles.start_worker(config.load_worker(), restart=restart)
         click.echo("Next, on a master:  orchestr8 status")
         return
     settings = config.load_master()
-    roles.start_master(settings, must_vote=must_vote)
+    roles.start_master(settings, must_vote=must_vote, restart=restart)
     try:
         write_own_kubeconfig(settings, default_kubeconfig())
     except ConfigError as error:
         output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
     if "worker" in wanted:
-        add_worker_to_master(name, own_address)
+        add_worker_to_master(name, own_address, restart=restart)
     click.echo("Next:  orchestr8 status")
 
 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
     """Add the cluster of this host's master to a kubeconfig, as its current context."""
+    from orchestr8.cli.host import sudo_user
     from orchestr8.pki import kubeconfig
 
     document = kubeconfig_document(settings, None, for_this_host=True, running=False)
     for line in kubeconfig_hints(kubeconfig.merge_into_file(path, document), default_kubeconfig()):
         click.echo(line)
+    for line in sudo_user.share_kubeconfig(document, path, local_authorities(settings).lineage):
+        click.echo(line)
 
 
 def _save(joined: JoinResult, folder: Path, drop_in: Path, settings: str) -> None:
+    """Write the identity last, because its presence means that the host has joined."""
     from orchestr8.pki import files
 
+    files.write_private(drop_in, settings.encode(), mode=0o644)
     if joined.authority is not None:
         files.save_authority(folder, joined.authority)
     if joined.recovery_key:
@@ -191,7 +236,6 @@ def _save(joined: JoinResult, folder: Path, drop_in: Path, settings: str) -> Non
 
         recovery_keys.save(folder, [recovery_keys.parse(joined.recovery_key)])
     files.save_identity(folder, joined.identity)
-    files.write_private(drop_in, settings.encode(), mode=0o644)
 
 
 def _with_port(address: str) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.host import installation, roles, units
+from orchestr8.cli.host import installation, roles, starting, units
 from orchestr8.release import tree
 
 
@@ -26,6 +26,23 @@ def test_only_the_file_starts_a_role_unasked(monkeypatch, asked, from_file, syst
     monkeypatch.setattr(tree, "running_tree", lambda: Path("/tree") if from_file else None)
     monkeypatch.setattr(units, "systemd_runs", lambda: systemd)
     assert installation.will_start(asked, has_own_places=own_places) is starts
+
+
+@pytest.mark.parametrize(
+    ("states", "outcome"),
+    [
+        (["active running success 0 17", "deactivating stop success 0 17", "active running success 0"], "active"),
+        ([*(f"activating auto-restart timeout {n}" for n in range(9)), "active running success 9"], "active"),
+        ([*["activating auto-restart exit-code 0"] * 9, "active running success 1"], "active"),
+        ([f"activating auto-restart exit-code {n}" for n in range(3)], "failed"),
+        (["activating start success 0 17", "inactive dead success 0"], "failed"),
+    ],
+    ids=["restart", "slow host", "one crash", "crash loop", "stopped"],
+)
+def test_a_start_is_awaited_while_the_unit_is_activating_unless_it_keeps_crashing(states, outcome):
+    start, keys = starting.UnitStart(), ("ActiveState", "SubState", "Result", "NRestarts", "Job")
+    judged = [start.judge(dict(zip(keys, state.split(), strict=False))) for state in states]
+    assert judged == ["starting"] * (len(states) - 1) + [outcome]
 
 
 def test_a_start_without_systemd_is_refused(monkeypatch):

@@ -30,6 +30,17 @@ def joined(name, *roles, running=True, authorities=OURS, **facts):
     return replace(host, roles={role: JoinedRole(name, authorities, running) for role in host.wanted.roles}, **facts)
 
 
+def of_up(name, *wanted_roles, authorities=OURS, **facts):
+    """Return a host on which `orchestr8 up` has created a cluster."""
+    host = joined(name, "master", "worker", running=False, authorities=authorities, has_run_up=True, **facts)
+    return replace(host, wanted=WantedHost(Login(name), wanted_roles))
+
+
+def interrupted(name, command, **facts):
+    host = joined(name, **facts)
+    return replace(host, roles={role: replace(each, unfinished=command) for role, each in host.roles.items()})
+
+
 def cluster(masters="m1 m2 m3", nodes="w1", leader="m1", version=FILE.version):
     def members(names):
         return {
@@ -67,6 +78,20 @@ def test_a_run_that_was_interrupted_goes_on_where_it_ended():
     assert said(steps) == ["install w2", "start w1 worker", "join m3 master", "join w2 worker"]
 
 
+@pytest.mark.parametrize("wanted_roles", [("master", "worker"), ("master",), ()], ids=["both", "master", "add"])
+@pytest.mark.parametrize(("version", "first"), [(FILE.version, []), ("0.1.5", ["install m1"]), ("", ["install m1"])])
+def test_the_cluster_of_up_is_adopted_before_others_join(wanted_roles, version, first):
+    hosts = [bare("m2"), of_up("m1", *wanted_roles, file_version=version), bare("w1")]
+    assert said(plan.plan_growth(hosts, None, FILE)) == [*first, "adopt m1 master"]
+
+
+def test_an_interrupted_init_or_join_is_repeated():
+    hosts = [interrupted("m1", "master init", running=False), bare("w1")]
+    assert said(plan.plan_growth(hosts, None, FILE)) == ["resume init m1 master"]
+    hosts = [joined("m1"), interrupted("m2", "join", running=False), interrupted("w1", "join")]
+    assert said(plan.plan_growth(hosts, cluster("m1 m2?"), FILE)) == ["join m2 master", "join w1 worker"]
+
+
 def test_a_first_master_that_lost_its_disk_joins_and_founds_nothing():
     hosts = [bare("m1", "master", "worker"), joined("m2"), joined("m3")]
     steps = plan.plan_growth(hosts, cluster("m1? m2 m3", "m1", leader="m2"), FILE)
@@ -101,7 +126,8 @@ def test_the_first_master_takes_the_address_of_the_ssh_connections(first, other,
         ([bare("m1"), bare("m2", host_name="m1")], None, FILE, "m1 and m2 are both called m1"),
         ([bare("m1", host_name="my_host")], None, FILE, "'my_host' cannot be the name of m1"),
         ([bare("m1", has_systemd=False)], None, FILE, "systemd does not run on m1"),
-        ([joined("m1", has_run_up=True)], None, FILE, "by `orchestr8 up`"),
+        ([bare("m1"), of_up("w1", "worker")], None, FILE, "name the host in --masters too"),
+        ([of_up("m1"), of_up("m2", authorities=frozenset({b"x"}))], None, FILE, "clusters cannot be merged"),
         ([bare("m1", architecture="aarch64")], None, FILE, "m1 is aarch64"),
         ([bare("m1")], None, None, "name that with --program"),
         ([joined("m1"), bare("w2")], cluster(version="0.1.0"), FILE, "the masters run 0.1.0"),

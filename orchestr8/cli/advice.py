@@ -1,0 +1,65 @@
+"""Spell out commands so that they work when the user types them, with the program's real path and with sudo."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from orchestr8.release import tree
+
+_NAME = "orchestr8"
+_SUDO_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Debian's secure_path
+_HEAD_BYTES = 8192  # the start of a release file contains the checksum of the rest
+_SECRET_OPTION = "--recovery-key"
+
+
+def program() -> str:
+    """Return the words that start this program in the current directory, with or without sudo."""
+    installed = shutil.which(_NAME, path=_SUDO_PATH)
+    if release := tree.running_file():
+        if installed and _is_same_release(Path(installed).resolve().parent.parent / tree.FILE, release):
+            return _NAME
+        # The release file runs an unpacked copy of itself, so sys.argv does not show how the user called it.
+        called = (os.environ.get("_", ""), os.environ.get("SUDO_COMMAND", "").partition(" ")[0], f"./{_NAME}")
+        paths = (path for path in called if "/" in path and _is_same_release(Path(path), release))
+        return shlex.quote(next(paths, str(release)))
+    script = Path(sys.argv[0])
+    if script.name == _NAME:
+        return _NAME if installed and script.resolve() == Path(installed).resolve() else shlex.quote(str(script))
+    return shlex.join([sys.executable, "-m", _NAME]) if _is_own_process() else _NAME
+
+
+def repeat_with_sudo(verb: str = "") -> str:
+    """Return the current command line with sudo. In another program's process only ``verb`` is known."""
+    arguments = shlex.join(_without_recovery_key(sys.argv[1:])) if _is_own_process() else verb
+    return f"sudo {program()} {arguments}".rstrip()
+
+
+def as_root(command: str) -> str:
+    """Return a command that needs root, prefixed with sudo if that is how this user becomes root."""
+    return f"sudo {command}" if os.geteuid() or os.environ.get("SUDO_UID", "0") != "0" else command
+
+
+def _is_own_process() -> bool:
+    script = Path(sys.argv[0])
+    return script.name == _NAME or script.parts[-2:] == (_NAME, "__main__.py")
+
+
+def _is_same_release(path: Path, release: Path) -> bool:
+    try:
+        if not path.is_file():
+            return False
+        with path.open("rb") as candidate, release.open("rb") as running:
+            return candidate.read(_HEAD_BYTES) == running.read(_HEAD_BYTES)
+    except OSError:
+        return False
+
+
+def _without_recovery_key(arguments: Sequence[str]) -> list[str]:
+    """Drop the recovery key, which must not reach a log. The repeated command prompts for it."""
+    pairs = zip(["", *arguments], arguments, strict=False)
+    return [word for before, word in pairs if _SECRET_OPTION not in (before, word.partition("=")[0])]

@@ -1,0 +1,84 @@
+"""Find what an earlier `up` or `master init` left on this host, and decide whether `master init` continues from it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+
+from orchestr8 import config
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.host import adoption, unfinished
+from orchestr8.names import host_name
+from orchestr8.pki import files
+from orchestr8.raft.membership.founding import IDENTITY
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierSetup:
+    """Describe the master that a state directory already holds. ``name`` and ``address`` are "" until chosen."""
+
+    has_ca: bool = False
+    name: str = ""
+    address: str = ""
+    members: frozenset[str] = frozenset()
+    has_run: bool = False
+    unfinished_command: str = ""
+    is_from_up: bool = False
+    is_from_join: bool = False
+    is_in_default_place: bool = True
+    lacks_worker: bool = False
+
+    @property
+    def has_worker(self) -> bool:
+        """Return whether the host is meant to run pods. Its worker then stays, even without --worker."""
+        return self.is_from_up or self.unfinished_command == unfinished.INIT_WITH_WORKER
+
+    def is_resumable(self, *, starts: bool, also_worker: bool) -> bool:
+        """Return whether `master init` has work left. A master that is completely set up is refused."""
+        if self.is_from_join:
+            return False
+        if self.is_from_up:
+            return starts and self.is_in_default_place
+        # Released versions left no record of an interrupted `master init --worker`, only a missing worker.
+        return bool(self.unfinished_command) or (also_worker and self.lacks_worker)
+
+
+def find_earlier_setup(file: Path, folder: Path) -> EarlierSetup:
+    """Inspect a master's settings file and state directory. Raises ConfigError."""
+    has_ca, command = files.load_authority(folder / "pki") is not None, unfinished.command_in(folder)
+    if not (has_ca or command):
+        return EarlierSetup()
+    is_default = (file, folder) == (config.CONFIG_DIR / "master.toml", config.STATE_DIR / "master")
+    settings = config.load_master(file) if file.exists() else config.load_master() if is_default else None
+    settings = settings or config.MasterSettings()
+    is_from_join = command == unfinished.JOIN or (file.with_suffix(".d") / "10-join.toml").exists()
+    is_from_up = not is_from_join and adoption.is_cluster_of_up(settings, folder)
+    name_file = folder / "raft" / IDENTITY
+    name = settings.master.name if settings.members else ""
+    if name_file.exists():
+        name = name_file.read_text().strip()
+    elif is_from_up:
+        name = adoption.node_name()
+    return EarlierSetup(
+        has_ca=has_ca,
+        name=name,
+        address=(adoption.saved_address("master") if is_from_up else "") or settings.master.address,
+        members=frozenset(settings.members),
+        has_run=name_file.exists(),
+        unfinished_command=command,
+        is_from_up=is_from_up,
+        is_from_join=is_from_join,
+        is_in_default_place=is_default,
+        lacks_worker=is_default and files.load_identity(Path(config.load_worker().worker.data_dir) / "pki") is None,
+    )
+
+
+def choose_name(earlier: EarlierSetup, name: str | None, other_members: Collection[str]) -> str:
+    """Return this master's name. Raises Failure for options that contradict what the earlier setup has fixed."""
+    if name and earlier.name and name != earlier.name:
+        raise Failure(f"this master is already named {earlier.name}", f"omit --name, or use --name {earlier.name}", 4)
+    if (earlier.has_run or earlier.is_from_up) and not earlier.members.issuperset(other_members):
+        hint = "omit --member; other masters can join with the lines that this command prints"
+        raise Failure("--member cannot add masters to a cluster that already exists", hint, 4)
+    return name or earlier.name or host_name()

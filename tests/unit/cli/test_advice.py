@@ -1,0 +1,28 @@
+"""Suggested commands work when typed. tests/install types those of the release file through the real sudo."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from orchestr8.cli import advice
+
+
+@pytest.mark.parametrize(
+    ("argv", "expected"),
+    [
+        (
+            ["/home/jo/my env/bin/orchestr8", "up", "--name", "a b"],
+            "sudo '/home/jo/my env/bin/orchestr8' up --name 'a b'",
+        ),
+        (["/src/orchestr8/__main__.py", "up"], f"sudo {sys.executable} -m orchestr8 up"),
+        (["/v/orchestr8", "init", "--recovery-key", "O8R-A", "--force"], "sudo /v/orchestr8 init --force"),
+        (["/v/orchestr8", "init", "--recovery-key=O8R-A"], "sudo /v/orchestr8 init"),
+    ],
+)
+def test_the_sudo_line_names_the_program_and_its_arguments_but_no_recovery_key(
+    monkeypatch: pytest.MonkeyPatch, argv: list[str], expected: str
+) -> None:
+    monkeypatch.setattr(sys, "argv", argv)
+    assert advice.repeat_with_sudo() == expected
