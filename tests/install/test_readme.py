@@ -104,6 +104,7 @@ def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
     host = hosts["w2"]
     assert host.type("command -v python3 || true") == ""
     host.run("dpkg", "--purge", debian.SPARE_PACKAGE)
+    host.write("/var/lib/dpkg/updates/0000", "")  # an interrupted dpkg leaves its journal
     _add_sudo_user(host)
     (_, init), (_, run) = readme.counted("first container")
     first, then = readme.blocks("One host")
@@ -116,6 +117,7 @@ def test_two_commands_lead_from_a_bare_host_to_a_container_and_one_back(
     host.wait_for("the container runs", lambda: ready_pods(host) == ["w2"])
     answers = [host.type_as("jo", line).stdout for line in then]
     assert f"installing Debian packages: {debian.SPARE_PACKAGE}\n" in said
+    assert "completing an interrupted package installation" in said
     assert host.type(f"command -v {debian.SPARE_PACKAGE}")
     assert "rolled out: 3 of 3 available" in answers[1]
     assert answers[2].count(" Running ") == 4

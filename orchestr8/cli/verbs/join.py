@@ -145,9 +145,8 @@ def _joined_already(role: str, folder: Path) -> Failure:
     from orchestr8.cli.host import adoption
 
     hint = f"to start it: {start_advice(role)}; to join another cluster and give up this one's pods, add --force"
-    if folder.parents[1] == config.STATE_DIR and adoption.is_cluster_of_up(
-        config.load_master(), config.STATE_DIR / "master"
-    ):
+    master_dir = folder.parent.parent / "master"
+    if master_dir.parent == config.STATE_DIR and adoption.is_cluster_of_up(config.load_master(), master_dir):
         adopt = advice.as_root(f"{advice.program()} master init --worker")
         hint = f"it has the cluster of `orchestr8 up`; to let other hosts join that cluster instead: {adopt}"
     return Failure(f"this host has joined already ({folder})", hint, 4)

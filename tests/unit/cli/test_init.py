@@ -26,12 +26,12 @@ def test_what_is_set_already_holds(tmp_path: Path) -> None:
 
 
 def test_a_run_that_failed_after_creating_the_ca_resumes_and_only_a_finished_one_is_refused(tmp_path: Path) -> None:
-    file, pki, kubeconfig = tmp_path / "master.toml", tmp_path / "state" / "pki", tmp_path / "admin"
+    file, pki, kubeconfig = tmp_path / "master.toml", tmp_path / "state" / "pki", tmp_path / "kube" / "admin"
     places = [f"--config={file}", f"--data-dir={pki.parent}", f"--kubeconfig={kubeconfig}"]
-    kubeconfig.write_text("[not a kubeconfig")
-    assert CliRunner().invoke(init, [*places, "--name=m1", "--address=10.0.0.1"]).exit_code == 2
+    kubeconfig.parent.write_text("a file where the directory should be")
+    assert CliRunner().invoke(init, [*places, "--name=m1", "--address=10.0.0.1"]).exit_code == 1
     ca_key = (pki / "ca.key").read_bytes()
-    kubeconfig.unlink()
+    kubeconfig.parent.unlink()
 
     renamed = CliRunner().invoke(init, [*places, "--name=m2", "--address=10.0.0.1"])
     assert (renamed.exit_code, "already named m1" in renamed.stderr) == (4, True)
