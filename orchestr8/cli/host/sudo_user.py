@@ -28,7 +28,7 @@ def share_kubeconfig(document: dict[str, Any], root_path: Path, lineage: Sequenc
         with acting_as_sudo_user() as path:
             if path is None:
                 return []
-            return kubeconfig_hints(kubeconfig.merge_into_file(path, document, switch=False, lineage=lineage), path)
+            return kubeconfig_hints(kubeconfig.merge_into_file(path, document, lineage=lineage), path)
     except (ConfigError, OSError) as error:
         output.print_warnings([f"your own kubeconfig was not changed ({error}): run orchestr8 with sudo"])
         return []

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -117,7 +116,7 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
     import yaml
 
     from orchestr8.cli.host import sudo_user
-    from orchestr8.pki.kubeconfig import merge_into_file
+    from orchestr8.pki.kubeconfig import find_in_file, merge_into_file
 
     if not request.described.masters:
         raise click.UsageError("name the hosts with --masters and --workers, or in cluster.toml")
@@ -128,10 +127,10 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
         click.echo(f"not named here, and left as they are: {', '.join(others)}; to remove one: orchestr8 node remove")
     path = kubeconfig_path(kubeconfig)
     is_on_master = any(ssh.is_this_host(host.wanted.login) for host in plan.masters_among(hosts.all))
+    is_written = is_on_master and path.exists() and path == default_kubeconfig()
     document = yaml.safe_load(hosts.kubeconfig())
-    if not (is_on_master and os.geteuid() == 0 and path.exists() and path == default_kubeconfig()):
-        added = merge_into_file(path, document, switch=False)
-        click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
+    added = (find_in_file(path, document) if is_written else None) or merge_into_file(path, document)
+    click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
     for line in sudo_user.share_kubeconfig(document, path):
         click.echo(line)
     click.echo(f"Next:  {advice.program()} status")

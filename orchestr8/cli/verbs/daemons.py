@@ -143,12 +143,12 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list
     """Print what a newcomer types next."""
     lines = [
         "",
+        *kubeconfig_hints(added, default_kubeconfig()),
         "orchestr8 is ready. In another terminal:",
         "  orchestr8 status",
         "  orchestr8 example > web.yaml",
         "  orchestr8 apply -f web.yaml --wait",
         dashboard_line,
-        *kubeconfig_hints(added, default_kubeconfig()),
         *notes,
         "^C stops orchestr8; its pods run on.",
         "",
@@ -231,10 +231,13 @@ def worker(ctx: click.Context, /, **options: Any) -> None:
 @contextmanager
 def _loading_role() -> Iterator[None]:
     """Import a role's code out of the garbage collector's sight: it stays for good, and to walk it is a tenth of the
-    start."""
+    start. On a slow host the import alone can exceed systemd's start timeout."""
     gc.disable()
     try:
-        yield
+        from orchestr8 import config, supervise
+
+        with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
+            yield
     finally:
         gc.freeze()
         gc.enable()

@@ -202,24 +202,25 @@ def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: 
         return
     settings = config.load_master()
     roles.start_master(settings, must_vote=must_vote, restart=restart)
-    try:
-        write_own_kubeconfig(settings, default_kubeconfig())
-    except ConfigError as error:
-        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+    write_own_kubeconfig(settings, default_kubeconfig())
     if "worker" in wanted:
         add_worker_to_master(name, own_address, restart=restart)
     click.echo("Next:  orchestr8 status")
 
 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
-    """Add the cluster of this host's master to a kubeconfig, as its current context."""
+    """Add the cluster of this host's master to a kubeconfig. A file that cannot be changed causes a warning."""
     from orchestr8.cli.host import sudo_user
     from orchestr8.pki import kubeconfig
 
     document = kubeconfig_document(settings, None, for_this_host=True, running=False)
-    for line in kubeconfig_hints(kubeconfig.merge_into_file(path, document), default_kubeconfig()):
-        click.echo(line)
-    for line in sudo_user.share_kubeconfig(document, path, local_authorities(settings).lineage):
+    lineage = local_authorities(settings).lineage
+    try:
+        lines = kubeconfig_hints(kubeconfig.merge_into_file(path, document, lineage=lineage), default_kubeconfig())
+    except ConfigError as error:
+        output.print_warnings([f"{error.message}; write another: orchestr8 kubeconfig -o FILE"])
+        lines = []
+    for line in (*lines, *sudo_user.share_kubeconfig(document, path, lineage)):
         click.echo(line)
 
 
@@ -256,7 +257,10 @@ def _token(argument: str | None, in_file: str | None) -> str:
     if sys.stdin.isatty():
         typed: str = click.prompt("Token", hide_input=True, err=True)
         return typed
-    return sys.stdin.readline()
+    line = sys.stdin.readline()
+    if not line.strip():
+        raise click.UsageError("Missing argument 'TOKEN': give it after the address, with --token-file, or on stdin.")
+    return line
 
 
 def _warn_about_requirements() -> None:

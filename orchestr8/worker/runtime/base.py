@@ -70,6 +70,10 @@ class RuntimeUnavailable(Orchestr8Error):
     code = "RuntimeUnavailable"
 
 
+class RuntimeTooSlow(RuntimeUnavailable):
+    """A call ran into its deadline. The runtime may only be busy, and may still complete the call."""
+
+
 class RuntimeFailed(Orchestr8Error):
     """The runtime refused or failed the call. ``message`` is fit for a pod's status."""
 
@@ -90,6 +94,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     """Mount a path of the host, with everything that is mounted below it. ``propagation`` is named as in mount(8).
 
     If ``idmapped``, a sandbox with users of its own sees files' owners as they are on the host, not as unknown users.
+    With ``relabel``, the files get the SELinux label that containers may use, on hosts that have SELinux.
     """
 
     source: str
@@ -97,6 +102,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool = False
     propagation: str = "rprivate"
     idmapped: bool = False
+    relabel: bool = False
 
 
 class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,6 +147,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     CDI devices (``vendor.com/class=name``). ``stop_signal`` is a name such as SIGUSR1; if it is empty, the image's
     signal or SIGTERM is used. ``process_namespace`` is the id of a running container whose processes this one sees and
     signals; if it is empty, the container has a process namespace of its own. ``in_pod_group``: see ``limit_pod``.
+    ``image_variables`` are the names of the environment variables that the image sets.
     """
 
     name: str
@@ -149,6 +156,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     command: tuple[str, ...] = ()
     args: tuple[str, ...] = ()
     env: Mapping[str, str] = {}
+    image_variables: frozenset[str] = frozenset()
     working_dir: str = ""
     mounts: tuple[Mount, ...] = ()
     limits: ResourceLimits = ResourceLimits()
@@ -246,6 +254,10 @@ class ExecSession(Attachment, Protocol):
 
     async def exit_code(self) -> int: ...
 
+    async def running_seconds(self) -> float:
+        """Return the age of the command's process, or 0 if it has not started yet or has ended."""
+        ...
+
 
 class Runtime(Protocol):
     @property
@@ -255,7 +267,7 @@ class Runtime(Protocol):
     def stats(self) -> StatsReader: ...
 
     async def ping(self) -> None:
-        """Raise RuntimeUnavailable unless the runtime answers."""
+        """Raise RuntimeUnavailable unless the runtime answers. This call is cheap and never waits for other calls."""
         ...
 
     async def version(self) -> str: ...
@@ -309,6 +321,10 @@ class Runtime(Protocol):
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         """Limit what the pod's containers ``in_pod_group`` use together, until a reboot. Raise RuntimeFailed."""
+        ...
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        """Limit what the containers of all pods use together, until a reboot. Raise RuntimeFailed."""
         ...
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:

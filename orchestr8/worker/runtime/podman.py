@@ -18,6 +18,7 @@ import trio
 
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime import translate
+from orchestr8.worker.runtime.apparmor import DefaultProfile
 from orchestr8.worker.runtime.base import (
     LABEL_POD_UID,
     Attachment,
@@ -35,7 +36,8 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
     SandboxSpec,
 )
-from orchestr8.worker.runtime.client import PodmanClient, request
+from orchestr8.worker.runtime.client import PodmanClient, ping
+from orchestr8.worker.runtime.exec_owner import open_exec
 from orchestr8.worker.runtime.isolation import (
     ResourceLimits,
     are_limits_applied,
@@ -45,13 +47,13 @@ from orchestr8.worker.runtime.isolation import (
 from orchestr8.worker.runtime.log_folders import LogFolders
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
 from orchestr8.worker.runtime.pod_groups import PodGroups
-from orchestr8.worker.runtime.podman_containers import SETTLE_SECONDS, PodmanContainers
+from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_repair import PodmanRepair
 from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
-from orchestr8.worker.runtime.sessions import kill_command, open_attachment, open_exec
+from orchestr8.worker.runtime.sessions import open_attachment
 
 _EVENTS_BUFFER = 1024
 _REMOVE_TRIES = 3
@@ -70,6 +72,7 @@ async def open_podman(
     service = open_service(socket_path, foreign=foreign, patience_seconds=patience_seconds)
     async with service as answers, trio.open_nursery() as nursery:
         runtime = PodmanRuntime(socket_path, nursery)
+        nursery.start_soon(runtime.apparmor.ensure_loaded)
         if answers:
             with trio.move_on_after(patience_seconds):
                 await runtime.try_to_prepare()
@@ -91,6 +94,7 @@ class PodmanRuntime:
 
     def __init__(self, socket_path: str, nursery: trio.Nursery) -> None:
         self._socket_path = socket_path
+        self._nursery = nursery
         self._client = PodmanClient(socket_path)
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._report_end)
@@ -101,6 +105,7 @@ class PodmanRuntime:
         self._limits = process_limits()
         self._log_folders = LogFolders()
         self._pod_groups = PodGroups(self._client)
+        self.apparmor = DefaultProfile()
         self._version = ""
         self._prepared = False
         self._preparing = trio.Lock()
@@ -109,9 +114,7 @@ class PodmanRuntime:
     # -- the service ----------------------------------------------------------------------------------
 
     async def ping(self) -> None:
-        status, _ = await request(self._socket_path, "GET", "/_ping")
-        if status != 200:
-            raise RuntimeUnavailable(f"podman answers its ping with {status}")
+        await ping(self._socket_path)
 
     async def version(self) -> str:
         """Return the version. It comes from the ping, because Podman's own version call takes up to a second."""
@@ -225,9 +228,16 @@ class PodmanRuntime:
         log: Path | None = None
         with _without_collectors():
             log = await trio.to_thread.run_sync(self._log_folders.prepare, sandbox, spec)
+        if translate.lacks_writable_shm(spec):
+            infra = await self._containers.report(translate.infra_name(sandbox.pod_uid))
+            spec = msgspec.structs.replace(
+                spec, mounts=(*spec.mounts, translate.shm_mount(infra, host_ipc=spec.host_ipc))
+            )
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
-        if spec.in_pod_group:
-            body |= translate.in_group(await self._pod_groups.parent(sandbox.pod_uid))
+        parent = await self._pod_groups.parent(sandbox.pod_uid if spec.in_pod_group else None)
+        body |= translate.in_group(parent, of_one_pod=spec.in_pod_group)
+        if not (spec.security.apparmor or spec.security.privileged):
+            body["apparmor_profile"] = await self.apparmor.ensure_loaded()
         try:
             with self._repair.creating(sandbox.pod_uid):
                 made = await self._client.call("POST", "/containers/create", body=body)
@@ -257,10 +267,14 @@ class PodmanRuntime:
         used = await trio.to_thread.run_sync(memory_used, state.pid)
         if limits.memory_bytes and used > limits.memory_bytes:
             raise RuntimeFailed(f"the container uses {used} bytes of memory, more than the new limit")
-        await self._client.call("POST", f"/containers/{container_id}/update", body=translate.update_body(limits))
+        body = translate.update_body(limits, cgroup_v2=self._limits.cgroup_v2)
+        await self._client.call("POST", f"/containers/{container_id}/update", body=body)
 
     async def limit_pod(self, pod_uid: str, limits: ResourceLimits) -> None:
         await self._pod_groups.limit(pod_uid, limits)
+
+    async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        await self._pod_groups.limit(None, limits)
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
         """Signal and wait here instead of in Podman's own stop, so that a long grace period occupies no thread."""
@@ -307,8 +321,11 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def logs(self, container_id: str, options: LogOptions) -> AsyncIterator[AsyncIterator[bytes]]:
-        report = await self._containers.report(container_id)
-        path = str(report["HostConfig"]["LogConfig"].get("Path") or "")
+        """Read the log's file. Podman is not asked for a known path, so that logs stay available while it is busy."""
+        path = self._containers.logs.get(container_id, "")
+        if not path or not await trio.Path(path).exists():
+            report = await self._containers.report(container_id)
+            path = str(report["HostConfig"]["LogConfig"].get("Path") or "")
         if not path:
             raise RuntimeFailed(f"container {container_id[:12]} has no log file")
         async with contextlib.aclosing(
@@ -322,14 +339,10 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def exec(self, container_id: str, spec: ExecSpec) -> AsyncIterator[ExecSession]:
-        """Run a command. Podman does not end a command whose client has left, so we kill it by its pid."""
-        async with open_exec(self._socket_path, container_id, spec) as session:
+        if container_id in self._containers.pods:
             self._containers_with_commands.add(container_id)
-            try:
-                yield session
-            finally:
-                with trio.CancelScope(shield=True), trio.move_on_after(SETTLE_SECONDS):
-                    await kill_command(session)
+        async with open_exec(self._socket_path, container_id, spec, self._nursery) as session:
+            yield session
 
     @contextlib.asynccontextmanager
     async def attach(self, container_id: str, spec: AttachSpec) -> AsyncIterator[Attachment]:

@@ -3,6 +3,7 @@ behind."""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import signal
@@ -13,7 +14,10 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 
+from orchestr8 import limits
+from orchestr8.api.images.names import complete, normalize
 from orchestr8.worker.runtime.base import (
     EXIT_CODE_UNKNOWN,
     ContainerPhase,
@@ -29,6 +33,7 @@ from orchestr8.worker.runtime.image_store import ImagePullFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from orchestr8.worker.runtime.processes import CGROUP_ROOT, is_conmon
+from tests.unit.worker.runtime.test_images_contract import archive, pieces
 
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"
@@ -76,8 +81,8 @@ def conmons() -> set[int]:
 
 async def test_limits_are_really_set_in_the_cgroup() -> None:
     async with opened() as (runtime, sandbox):
-        limits = {"limits": ResourceLimits(memory_bytes=64 * MIB, cpu_millis=250, cpu_shares=512), "pids_limit": 77}
-        state = await started(runtime, sandbox, FOREVER, **limits)
+        wanted = {"limits": ResourceLimits(memory_bytes=64 * MIB, cpu_millis=250, cpu_shares=512), "pids_limit": 77}
+        state = await started(runtime, sandbox, FOREVER, **wanted)
         assert int(cgroup_file(state.pid, "memory", "memory.limit_in_bytes", "memory.max")) == 64 * MIB
         assert int(cgroup_file(state.pid, "pids", "pids.max", "pids.max")) == 77
         assert cgroup_file(state.pid, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0] == "25000"
@@ -176,6 +181,41 @@ async def test_a_killed_service_comes_back_and_nothing_of_the_containers_is_lost
         assert (await ended(runtime, state.id)).exit_code == 9
 
 
+async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_is_full() -> None:
+    """An image load holds the same lock."""
+    async with open_podman(SOCKET) as runtime, trio.open_nursery() as nursery:
+        answered: list[object] = []
+
+        async def list_images() -> None:
+            answered.append(await runtime.images.list())
+
+        (lock_path,) = await trio.Path(await runtime.images.folder()).glob("*-images/images.lock")
+        async with await lock_path.open("r+") as lock:
+            fcntl.lockf(lock.fileno(), fcntl.LOCK_EX)
+            for _ in range(2 * limits.PODMAN_CALLS_AT_ONCE):
+                nursery.start_soon(list_images)
+            await trio.testing.wait_all_tasks_blocked()
+            with trio.fail_after(20):
+                for _ in range(20):
+                    await runtime.ping()
+            assert answered == []
+    assert len(answered) == 2 * limits.PODMAN_CALLS_AT_ONCE
+
+
+async def test_a_command_has_an_age_only_while_it_runs() -> None:
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, FOREVER)
+        began = trio.current_time()
+        async with runtime.exec(state.id, ExecSpec(command=("cat",), stdin=True)) as session:
+            with trio.fail_after(20):
+                while (age := await session.running_seconds()) < 0.1:  # noqa: ASYNC110
+                    await trio.sleep(0.02)
+            assert age <= trio.current_time() - began + 0.01
+            await session.send_eof()
+            assert await session.receive() is None
+            assert await session.running_seconds() == 0
+
+
 async def test_containers_of_others_are_never_seen() -> None:
     subprocess.run(["podman", "run", "-d", "--network=none", "--name=foreign", IMAGE, "sleep", "600"], check=True)
     try:
@@ -237,6 +277,23 @@ async def test_leaving_an_exec_early_kills_its_command() -> None:
         assert output.stdout == ""
 
 
+async def test_an_exec_that_is_cancelled_at_any_moment_leaves_no_command_and_no_zombie() -> None:
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, FOREVER)
+        before, seconds, late_cancellations = conmons(), 0.002, 0
+        while late_cancellations < 2:
+            with trio.move_on_after(seconds):
+                async with runtime.exec(state.id, ExecSpec(command=("yes", "4343"))):
+                    late_cancellations += 1
+                    await trio.sleep_forever()
+            seconds *= 1.3
+        with trio.move_on_after(20):
+            while conmons() - before:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+        assert [Path(f"/proc/{pid}/stat").read_text().split()[2] for pid in conmons() - before] == []
+        assert subprocess.run(["pgrep", "-f", "^yes 4343"], capture_output=True, check=False).stdout == b""
+
+
 async def test_a_terminal_has_the_size_that_was_asked_for() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
@@ -261,8 +318,8 @@ async def test_files_of_the_host_appear_where_they_are_mounted(tmp_path: Path) -
         script = "cat /etc/hosts; hostname; touch /data/x || exit 4"
         state = await ended(runtime, (await started(runtime, sandbox, script, mounts=mounts)).id)
         assert state.exit_code == 4
-        async with runtime.logs(state.id, LogOptions()) as pieces:
-            text = b"".join([piece async for piece in pieces])
+        async with runtime.logs(state.id, LogOptions()) as log:
+            text = b"".join([piece async for piece in log])
         assert text.startswith(b"10.0.0.7 here\nweb\n")
 
 
@@ -273,6 +330,15 @@ async def test_a_flood_of_logs_stays_within_its_bound() -> None:
         report = await runtime._containers.report(state.id)
         size = Path(report["HostConfig"]["LogConfig"]["Path"]).stat().st_size
         assert 0 < size < 11 * MIB
+
+
+async def test_podman_spells_the_names_of_docker_hub_as_we_do() -> None:
+    async with open_podman(SOCKET) as runtime:
+        for name in ("docker.io/short:1", "index.docker.io/short:2", "index.docker.io/team/short:3"):
+            await runtime.images.load(pieces(archive(name)))
+            image = await runtime.images.find(complete(name))
+            assert image is not None and normalize(name) in image.names
+            assert await runtime.images.remove(complete(name))
 
 
 async def test_an_image_is_pulled_from_a_registry_and_a_missing_one_is_told() -> None:
