@@ -1,6 +1,6 @@
 """`orchestr8 cluster upgrade` on hosts that run the previous version from a virtual environment, with its own units.
 
-The tests run in order on the same hosts, of which m3 has both roles.
+The upgrade tests run in order on the same hosts, of which m3 has both roles. The last test adopts a cluster of `up`.
 """
 
 from __future__ import annotations
@@ -98,10 +98,14 @@ def test_one_command_brings_all_to_the_file_and_nothing_else_changes(hosts: Host
     assert master.type(line) == "nothing to do"
 
 
-def test_cluster_create_adopts_and_grows_the_cluster_that_its_up_runs(hosts: Hosts) -> None:
-    host, other = hosts["m1"], hosts["m2"]
-    for each in (host, other):
-        each.lose_disk()
+@pytest.fixture
+def pair(root_of: Callable[[str], Path]) -> Iterator[Hosts]:
+    with machines(previous_root.root(), addresses("m1", "m2")) as booted:
+        yield booted
+
+
+def test_cluster_create_adopts_and_grows_the_cluster_that_its_up_runs(pair: Hosts) -> None:
+    host, other = pair["m1"], pair["m2"]
     host.put(Path("/bin/busybox"), "/root/busybox")
     host.type("tar -c busybox | podman import --quiet - localhost/busybox:1")
     host.type("systemd-run --unit=up --setenv=HOME=/root --property=KillMode=process orchestr8 up --name first")
@@ -110,7 +114,8 @@ def test_cluster_create_adopts_and_grows_the_cluster_that_its_up_runs(hosts: Hos
     host.wait_for("the pod runs", lambda: ready_pods(host) == ["first"])
     before = containers(host)
     other.put(dist.built(), FILE)
-    assert "m1: adopt the cluster" in other.type("./orchestr8 cluster create --masters m1,m2")
+    created = other.run(FILE, "cluster", "create", "--masters=m1,m2", timeout_seconds=900)
+    assert "m1: adopt the cluster" in created.stdout
     assert members(host) == ("first m2", "first")
     assert containers(host) == before
     assert other.type("curl -sS http://m1:30080/") == "grüß dich"
