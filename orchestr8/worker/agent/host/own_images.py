@@ -20,6 +20,7 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Iterable, Mapping
+from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Any
 
@@ -28,13 +29,13 @@ from orchestr8.release import tree
 _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
-_LINKER_SECONDS = 10
+_LINKER_SECONDS = 120
 _AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 _PROXY_FOLDERS = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
 CADDY, HAPROXY = "/usr/bin/caddy", "/usr/sbin/haproxy"
 _MERGED_INTO_USR = ("bin", "lib", "lib64", "sbin")
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
-_PYTHON_SECONDS = 30
+_PYTHON_SECONDS = 120
 _TOOLS = ("sh", "ls", "cat", "env", "id", "sleep", "hostname", "readlink")
 _PATH = "/usr/local/bin:/usr/bin:/bin"
 # Every name is imported before the files are counted: what Python loads late must be there, too.
@@ -166,6 +167,9 @@ def example_image(reference: str) -> bytes:
     if release := tree.running_tree():  # its Python is a script that starts the interpreter with the tree's libraries
         linked = [file for file in linked if not file.is_relative_to(release)]
         files += [release / tree.LOADER, release / tree.INTERPRETER, *sorted(release.glob(f"{tree.LIBRARIES}/*.so*"))]
+        # Without bytecode, every container would compile these modules at its start.
+        compiled = (Path(cache_from_source(module)) for module in modules if module.endswith(".py"))
+        files += filter(Path.exists, compiled)
     files += [library for file in linked for library in linked_libraries(file)]
     configuration = {
         "Cmd": [str(python), "-S", "/server.py"],

@@ -67,6 +67,7 @@ class ImageManager:
         self._cached: dict[str, Image] = {}
         self._unrecorded: set[str] = set()
         self._locks: dict[str, trio.Lock] = {}
+        self._building = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
 
     async def ensure(
@@ -120,6 +121,10 @@ class ImageManager:
 
     async def _load_own_image(self, image: str) -> bool:
         """Make an image that nodes make themselves. Return whether it is one, and is here now."""
+        async with self._building:  # the replicas of a workload all ask at once, and one build serves them all
+            return await self.look(image) is not None or await self._build_own_image(image)
+
+    async def _build_own_image(self, image: str) -> bool:
         try:
             archive = await self._make_own(complete(image))
         except VolumeFailed as error:
