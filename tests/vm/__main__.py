@@ -13,8 +13,8 @@ from tests.vm.test_platforms import PLATFORMS
 
 # Each lane installs its own Debian 13 cluster. The order within a lane matters only for uninstall.
 _LANES = (
-    ("main_job", "confinement", "resources", "slow_host", "power", "uninstall"),
-    (*PLATFORMS, "storage", "network"),
+    ("main_job", "power", "slow_host", "confinement", "resources", "uninstall"),
+    (*PLATFORMS, "network", "storage"),
 )
 
 
@@ -35,7 +35,7 @@ def main(only: str = "") -> int:
     if unknown := [part for part in chosen if part not in known]:
         print(f"ONLY: there is no part {unknown[0]!r}; choose from {', '.join(known)}", file=sys.stderr)
         return 2
-    pytest = [sys.executable, "-m", "pytest", "-v", "--no-header", "--durations=0", "--durations-min=30"]
+    pytest = [sys.executable, "-m", "pytest", "-v", "--no-header", "--show-capture=no", "--tb=short", "--durations=20"]
     processes = [
         subprocess.Popen([*pytest, "-pno:cacheprovider", *paths], stdout=subprocess.PIPE, text=True)
         for lane in _LANES

@@ -33,3 +33,9 @@ def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.T
             report.sections.append(("pods", cluster.kubectl("describe", "pods", check=False)[-8000:]))
             report.sections.append(("journal", cluster.vm.diagnostics()))
     return report
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Print a failure at once, because pytest's own summary may be half an hour away."""
+    if report.failed:
+        print("", report.longreprtext, *(text for _, text in report.sections), sep="\n", flush=True)

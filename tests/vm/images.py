@@ -31,15 +31,18 @@ _MASKED = (
     *("e2scrub_reap.service", "ldconfig.service", "getty.target", "systemd-hwdb-update.service"),
     "systemd-journal-catalog-update.service",
 )
+_SPARE = f"{debian.SPARE_PACKAGE} libnetfilter-conntrack3"
+# The VMs reach no public server, and indexing these certificates takes ten minutes for a foreign architecture.
+_NO_CERTIFICATES = "--dpkgopt=path-exclude=/usr/share/ca-certificates/mozilla/*"
 # The first boot compiles every AppArmor profile, which takes minutes under emulation. Only those that affect
 # containers are kept. apt can install one package, from a local directory, so that the installer has work to do.
 _FINISH = f"""\
-chroot "$1" sh -ec 'mkdir -p /srv/packages; cd /srv/packages
-  apt-get -o APT::Sandbox::User=root download -qq {debian.SPARE_PACKAGE} libnetfilter-conntrack3
-  for file in *.deb; do dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
-    echo "SHA256: $(sha256sum $file | cut -c1-64)"; echo; done > Packages
-  find /etc/apparmor.d -maxdepth 1 -type f ! -name crun ! -name runc ! -name podman ! -name "*userns" -delete
-  systemctl -q enable systemd-networkd systemd-resolved
+set -e; mkdir -p "$1/srv/packages"; cd "$1/srv/packages"
+APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -o APT::Sandbox::User=root download -qq {_SPARE}
+for file in *.deb; do dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
+  echo "SHA256: $(sha256sum $file | cut -c1-64)"; echo; done > Packages
+find "$1/etc/apparmor.d" -maxdepth 1 -type f ! -name crun ! -name runc ! -name podman ! -name "*userns" -delete
+chroot "$1" sh -ec 'systemctl -q enable systemd-networkd systemd-resolved
   systemctl -q disable haproxy nfs-server rpcbind rpcbind.socket nfs-client.target
   systemctl -q mask {" ".join(_MASKED)}'
 """
@@ -79,6 +82,7 @@ def build(release: str, architecture: str) -> Image:
         root = directory / "root"
         options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", "--skip=check/qemu"]
         options += [f"--architectures={DEBIAN_ARCHITECTURES[architecture]}", f"--include={','.join(packages)}"]
+        options += [] if architecture == platform.machine() else [_NO_CERTIFICATES]
         # mmdebstrap ignores this machine's apt settings, and a mirror that is a snapshot needs this one.
         options += [f"--aptopt={line}" for line in run("apt-config", "dump", "Acquire::Check-Valid-Until").splitlines()]
         with _foreign_programs(architecture):

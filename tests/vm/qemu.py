@@ -20,10 +20,10 @@ from tests.vm.images import Image
 T = TypeVar("T")
 
 GATEWAY = "192.0.2.1"
-# Emulation is ten to twenty times slower than hardware, so deadlines only catch what never finishes.
+# Emulation is twenty to fifty times slower than hardware, so deadlines only catch what never finishes.
 TIMEOUT_SECONDS = 900
 
-_POLL_SECONDS = 1.0
+_POLL_SECONDS = 2.0
 _KVM_PROBE_SECONDS = 10
 # Emulated vector instructions are slower than the scalar code that libraries fall back to.
 _MACHINES = {
@@ -32,6 +32,12 @@ _MACHINES = {
 }
 # norandmaps: with randomised addresses, qemu translates every shared library again for each process.
 _KERNEL_OPTIONS = "quiet mitigations=off norandmaps cryptomgr.notests systemd.ssh_auto=no systemd.firstboot=0"
+# Each switch between processes empties qemu's caches. Long time slices make a busy emulated VM twice as fast.
+_LONG_TIME_SLICES = (
+    'init=/bin/sh -- -c "mount -t debugfs debugfs /mnt; cd /mnt/sched;'
+    " for file in base_slice_ns latency_ns min_granularity_ns wakeup_granularity_ns;"
+    ' do test -e $file && echo 40000000 >$file; done; cd /; umount /mnt; exec /sbin/init"'
+)
 _SSH_OPTIONS = (
     *("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=error"),
     *("ConnectTimeout=60", "ServerAliveInterval=20", "ServerAliveCountMax=15", "ControlMaster=no"),
@@ -131,8 +137,9 @@ class Vm:
     def power_on(self) -> None:
         """Start the VM, and wait until it accepts ssh connections."""
         mac = f"52:54:00:00:00:0{self._number}"
-        options = f"root=/dev/nvme0n1 rootwait rw systemd.hostname={self.name}"
-        command = _qemu(self._image, kvm=_kvm_works(self._image), kernel_options=options)
+        kvm = _kvm_works(self._image)
+        options = f"root=/dev/nvme0n1 rootwait rw systemd.hostname={self.name} {'' if kvm else _LONG_TIME_SLICES}"
+        command = _qemu(self._image, kvm=kvm, kernel_options=options)
         command += ["-chardev", f"file,id=console,path={self._console},append=on", "-serial", "chardev:console"]
         # cache=unsafe only ignores flushes to this machine's disk. A power cut still loses the guest's page cache.
         command += ["-drive", f"id=disk,file={self.disk},if=none,cache=unsafe", "-device", "nvme,drive=disk,serial=1"]

@@ -1,8 +1,6 @@
-"""An orderly shutdown, and power cuts while Podman 5 starts pods."""
+"""An orderly shutdown, and a power cut while Podman 5 starts pods."""
 
 from __future__ import annotations
-
-import pytest
 
 from tests.cluster.manifests import deployment, pod, service
 from tests.vm.cluster import Cluster, Object, container, web_container
@@ -36,16 +34,17 @@ def test_a_shutdown_stops_ordinary_pods_before_critical_ones(cluster: Cluster) -
         cluster.pod_when(name, lambda item: item["status"]["containerStatuses"][0]["restartCount"] == 1)
 
 
-# One container in Podman's storage: the first sandbox is being created. Five: the first application container is.
-@pytest.mark.parametrize("stored_containers", [1, REPLICAS + 1])
-def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Cluster, stored_containers: int) -> None:
+def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Cluster) -> None:
     vm = cluster.vm
     count = "$(ls -d /var/lib/containers/storage/overlay-containers/*/ 2>/dev/null | wc -l)"
     until("Podman has no containers", lambda: vm.run(f"echo {count}") == "0")
     node_port = service("cut", {"port": 80, "targetPort": 8080, "nodePort": 30081}, type="NodePort")
-    cluster.apply(node_port, deployment("cut", replicas=REPLICAS, containers=[web_container()]))
+    # Two pods get a head start, so that the cut meets both containers and sandboxes that are being created.
+    cluster.apply(node_port, deployment("cut", replicas=2, containers=[web_container()]))
+    vm.run("until pgrep -x pause; do sleep 0.1; done")
+    cluster.kubectl("scale", "deployment/cut", f"--replicas={REPLICAS}")
     # The sync makes Podman's half-finished work reach the disk. Without it, the cut would simply undo the work.
-    vm.run(f"while [ {count} -lt {stored_containers} ]; do sleep 0.05; done; pkill -STOP -x podman; sync")
+    vm.run(f"while [ {count} -le {REPLICAS} ]; do sleep 0.1; done; pkill -STOP -x podman; sync")
     running = int(vm.run("pgrep -xc httpd || true"))
     vm.power_off()
     vm.power_on()

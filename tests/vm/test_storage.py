@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.cluster.manifests import pod
 from tests.vm.cluster import RESTRICTED, Cluster, container
+from tests.vm.qemu import until
 
 MOUNTS = [{"name": "data", "mountPath": "/data"}]
 
@@ -27,5 +28,5 @@ def test_an_nfs_share_is_mounted_written_and_unmounted(cluster: Cluster) -> None
     output = cluster.output_of(pod("nfs", container(script, volumeMounts=MOUNTS), volumes=volumes))
     assert output == "from the server\nnfs"
     cluster.delete_workloads()
-    assert vm.run("findmnt --noheadings --types nfs,nfs4 || true") == ""
+    until("the share is unmounted", lambda: vm.run("findmnt --noheadings --types nfs,nfs4 || true") == "")
     assert vm.run("cat /srv/share/greeting /srv/share/answer") == "from the server\nfrom the pod"
