@@ -232,6 +232,7 @@ class FakeRuntime:
         await self._verb("limit_pod")
 
     async def limit_all_pods(self, limits: ResourceLimits) -> None:
+        await self._verb("limit_all_pods")
         self.all_pods_limits = limits
 
     def limits(self, container_id: str) -> ResourceLimits:

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.api import Refused, until
+from tests.cluster import containers
+from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.faults import previous
 from tests.cluster.faults.load import under_load
@@ -22,6 +23,8 @@ from tests.cluster.ingress.conftest import SETTINGS, settings
 from tests.cluster.ingress.test_ingress import asked_until, ingress, proxy_on, without_haproxy
 from tests.cluster.lab import Lab
 from tests.cluster.lab.inside import entered
+from tests.cluster.manifests import container, pod
+from tests.cluster.space import Space
 
 _ENCODED = "aHVudGVyMg=="
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
@@ -81,6 +84,41 @@ def test_masters_are_upgraded_one_by_one_under_load_and_one_is_put_back(
         assert without_haproxy(cluster.api) == []
         assert cluster.api.get("/api/v1/namespaces/default/secrets/old")["data"] == {"password": _ENCODED}
         assert "restored to" in _restore(cluster, *kept)
+
+
+def test_hosts_of_the_latest_release_are_upgraded_while_their_pods_keep_running(
+    lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
+) -> None:
+    old = previous.unpacked_latest(tmp_path / "latest")
+    with lab_of(*NAMES, *WORKERS) as lab, Cluster(lab, NAMES, WORKERS) as cluster:
+        cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
+        cluster.start_masters()
+        cluster.start_workers()
+        here, w1 = Space(cluster.api, "default"), lab["w1"]
+        here.create(pod("limited", container(), container(name="other"), resources={"limits": {"memory": "64Mi"}}))
+        before = here.pod_when("limited", "runs", is_live)
+        running = containers.running(w1, before)
+
+        # A new worker under old masters, then masters of both versions, then an old worker under new masters.
+        steps = [("w1", "worker", [ORCHESTR8]), *((name, "master", [ORCHESTR8]) for name in NAMES)]
+        for number, step in enumerate([*steps, ("w1", "worker", old), steps[0]]):
+            _restart(cluster, *step)
+            cluster.wait_nodes()
+            here.create_through(pod(f"step-{number}"))
+            here.pod_when(f"step-{number}", "runs", is_live)
+        assert containers.running(w1, before) == running
+
+        # A restarted container must join the old control group, where the pod's other container still is.
+        containers.kill(w1, next(iter(running)))
+        until("it runs again", lambda: containers.running(w1, before), holds=lambda now: len(now - running) == 1)
+        group = f"*/libpod_parent/pod{before['metadata']['uid'].replace('-', '_')}"
+
+        def groups(pattern: str) -> str:
+            return w1.run(["find", "/sys/fs/cgroup/", "-path", pattern, "-prune"], check=False).stdout
+
+        assert all(each.id in groups(f"{group}/*") for each in containers.running(w1, before))
+        here.delete("Pod", "limited")
+        until("the old control group is removed", lambda: groups(group), holds=lambda found: not found)
 
 
 def _wait_served(lab: Lab, host: str) -> None:

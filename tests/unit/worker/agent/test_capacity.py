@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import msgspec
 import pytest
+import trio
+from trio.testing import MockClock
 
 from orchestr8.api import quantity
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.capacity import all_pods_limits, allocatable, capacity, default_reserve
+from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.isolation import ResourceLimits
 from tests.fakes.host import FakeHost
+from tests.unit.worker.agent.world import pod, world
 
 MIB, GIB = 1024**2, 1024**3
 SETTINGS = AgentSettings(node_name="w1", node_ip="10.0.0.9", masters=("m1:7443",))
@@ -76,3 +80,15 @@ async def test_the_kernel_limits_all_pods_to_the_capacity_without_reserve_and_hu
     settings = NodeSettings(system_reserved={"cpu": "500m", "memory": "1Gi"}, eviction_hard={"memory.available": "1Gi"})
     limits = all_pods_limits(await facts(huge_pages={"2Mi": 512 * MIB}), SETTINGS, settings)
     assert limits == ResourceLimits(memory_bytes=6 * GIB + 512 * MIB, cpu_shares=3584)
+
+
+async def test_the_limit_of_all_pods_is_retried_until_the_runtime_applies_it(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        w.runtime.fail = lambda verb: RuntimeFailed("systemd is busy") if verb == "limit_all_pods" else None
+        await w.start_agent()
+        w.cluster.put(pod())
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        assert w.runtime.all_pods_limits == ResourceLimits()
+        w.runtime.fail = lambda verb: None
+        await trio.sleep(11)  # virtual time
+        assert w.runtime.all_pods_limits.memory_bytes == 8 * GIB - 8 * GIB // 20

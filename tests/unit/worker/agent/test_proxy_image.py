@@ -8,6 +8,7 @@ import json
 import tarfile
 
 import pytest
+import trio
 from trio.testing import MockClock
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
@@ -77,14 +78,17 @@ async def test_a_pod_whose_image_the_node_cannot_make_says_what_to_install(autoj
         await w.cluster.until(lambda: waiting_message() == "install the package of localhost/p:1")
 
 
-async def test_an_image_that_the_node_makes_is_loaded_when_the_first_pod_wants_it(autojump_clock: MockClock) -> None:
+async def test_an_image_that_the_node_makes_is_loaded_once_for_all_its_pods(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
 
         async def making(reference: str) -> bytes | None:
+            await trio.sleep(30)  # virtual time: the second pod asks while the image is being built
             return own_images.proxy_image(reference, PROGRAM)
 
         w.host.own_image = making  # type: ignore[method-assign]
         await w.start_agent()
-        w.cluster.put(pod(containers=(Container(name="main", image="localhost/p:1", image_pull_policy="Never"),)))
-        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        main = Container(name="main", image="localhost/p:1", image_pull_policy="Never")
+        for name in ("first", "second"):
+            w.cluster.put(pod(name, containers=(main,)))
+        await w.cluster.until(lambda: w.cluster.ready("uid-first") and w.cluster.ready("uid-second"))
         assert w.runtime.images.loaded == [own_images.proxy_image("localhost/p:1", PROGRAM)]

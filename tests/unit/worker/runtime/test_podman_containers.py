@@ -1,4 +1,4 @@
-"""Test what is made of Podman's answers about a container that is just being removed."""
+"""Test what is made of Podman's answers about a container that has just ended or is being removed."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import NoReturn
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
@@ -22,3 +23,21 @@ async def test_a_container_that_is_removed_while_it_is_inspected_has_ended(monke
         await containers.wait_exited("c1")
         with pytest.raises(ContainerNotFound):
             await containers.inspect("c1")
+
+
+async def test_an_exit_code_that_podman_learns_late_is_waited_for(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    known_at = trio.current_time() + 40
+
+    async def report(self: PodmanContainers, container_id: str) -> dict[str, object]:
+        state = {"Status": "running", "StartedAt": "2026-01-01T00:00:00Z", "ConmonPid": 1}
+        if trio.current_time() >= known_at:
+            state |= {"Status": "exited", "FinishedAt": "2026-01-01T00:01:00Z", "ExitCode": 0}
+        return {"Id": container_id, "State": state, "Config": {}}
+
+    monkeypatch.setattr(PodmanContainers, "report", report)
+    monkeypatch.setattr("orchestr8.worker.runtime.podman_containers.is_conmon", lambda pid: True)
+    async with trio.open_nursery() as nursery:
+        containers = PodmanContainers(PodmanClient("/nonexistent"), nursery, lambda container_id, what: None)
+        assert (await containers.inspect("c1")).exit_code == 0
