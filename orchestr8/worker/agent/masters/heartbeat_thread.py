@@ -23,7 +23,7 @@ from orchestr8.rpc.network import Network
 
 _LATE_PERIODS = 2  # periods without a heartbeat of the loop
 _STUCK_PERIODS = 30
-_ANSWER_SECONDS = 3.0
+_ANSWER_SECONDS = 10.0  # on an overloaded host, each abandoned TLS handshake only adds to the load
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
