@@ -138,8 +138,9 @@ class Cluster:
         return int(output[-3:]), output[:-3]
 
     def problems(self) -> list[str]:
-        """Return the reasons of the problems that `orchestr8 status` lists."""
-        return [each["reason"] for each in json.loads(self.vm.attempt("orchestr8 status -o json").stdout)["problems"]]
+        """Return the reasons of the problems that `orchestr8 status` lists, except that an emulated disk is slow."""
+        listed = json.loads(self.vm.attempt("orchestr8 status -o json").stdout)["problems"]
+        return [each["reason"] for each in listed if each["reason"] != "SlowDisk"]
 
     def wait_until_started(self) -> None:
         """Wait until the node has reported that it is ready since the VM last booted."""

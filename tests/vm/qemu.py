@@ -164,8 +164,8 @@ class Vm:
         self.power_on()
 
     def diagnostics(self) -> str:
-        """Return the end of the console's output and of the journal."""
-        journal = self.attempt("journalctl --no-pager --lines=120 --grep='^(?!.*(HTTP/1.1|Session|session))'").stdout
+        """Return the end of the console's output, of orchestr8's journal, and of the kernel's log."""
+        journal = self.attempt("journalctl --no-pager --lines=40 --unit='orchestr8-*'; dmesg | tail").stdout
         return f"{self._console.read_text(errors='replace')[-2000:]}\n{journal}"
 
     def _connect(self) -> None:
