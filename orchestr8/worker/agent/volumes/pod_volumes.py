@@ -198,7 +198,8 @@ class PodVolumes:
                     read_only=resolved.read_only,
                     propagation=resolved.propagation,
                     idmapped=pod.spec.host_users is False and not resolved.of_image,
-                    relabel=container.volume_mounts[index].name in created_here,
+                    # Labels cannot be written through the read-only copy of a recursive mount.
+                    relabel=container.volume_mounts[index].name in created_here and not resolved.recursive,
                 )
             )
         return result
