@@ -88,7 +88,14 @@ class Cluster:
         archive = self.vm.network.directory / "busybox.tar"
         archives.oci(archive, container_images.web(), "docker.io/library/busybox:1")
         self.vm.copy(archive, "/root/busybox.tar")
-        self.vm.run("orchestr8 image load busybox.tar")
+
+        def is_loaded() -> bool:
+            """Retry as the error advises: on an overloaded host the worker may be reconnecting to its master."""
+            done = self.vm.attempt("orchestr8 image load busybox.tar")
+            assert done.returncode == 0 or "is not connected to any master" in done.stderr, done.stderr
+            return done.returncode == 0
+
+        until("the image is loaded", is_loaded)
 
     def kubectl(self, *arguments: str, input: str = "", check: bool = True) -> str:
         return self.vm.network.run(*self._kubectl, *arguments, input=input, check=check).stdout.strip()
