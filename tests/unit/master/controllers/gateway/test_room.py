@@ -7,11 +7,12 @@ import random
 import pytest
 
 from orchestr8.master.controllers.proxy import secret
+from orchestr8.master.controllers.proxy.pods import SUPERVISOR
 from orchestr8.master.problems.proxies import ingress_problems
 from tests.unit.master.controllers.gateway.lab import POOL
 from tests.unit.master.controllers.gateway.manifests import ALL, gateway, ingress, listener, route, rule
 
-ROOM_BYTES = 40_000  # of which some 12,000 are left for routes
+ROOM_BYTES = 36_100 + len(SUPERVISOR)  # of which some 12,000 are left for routes
 
 
 @pytest.fixture(autouse=True)
