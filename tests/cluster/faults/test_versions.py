@@ -21,7 +21,7 @@ from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.ingress.conftest import SETTINGS, settings
 from tests.cluster.ingress.test_ingress import asked_until, ingress, proxy_on, without_haproxy
-from tests.cluster.lab import Lab
+from tests.cluster.lab import Lab, cgroups, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, pod
 from tests.cluster.space import Space
@@ -90,7 +90,8 @@ def test_hosts_of_the_latest_release_are_upgraded_while_their_pods_keep_running(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
 ) -> None:
     old = previous.unpacked_latest(tmp_path / "latest")
-    with lab_of(*NAMES, *WORKERS) as lab, Cluster(lab, NAMES, WORKERS) as cluster:
+    with lab_of(*NAMES, *WORKERS, registry=True) as lab, Cluster(lab, NAMES, WORKERS) as cluster:
+        registry.start(lab)
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
@@ -112,9 +113,10 @@ def test_hosts_of_the_latest_release_are_upgraded_while_their_pods_keep_running(
         containers.kill(w1, next(iter(running)))
         until("it runs again", lambda: containers.running(w1, before), holds=lambda now: len(now - running) == 1)
         group = f"*/libpod_parent/pod{before['metadata']['uid'].replace('-', '_')}"
+        hierarchy = "/sys/fs/cgroup/" if cgroups.is_unified() else "/sys/fs/cgroup/memory/"
 
         def groups(pattern: str) -> str:
-            return w1.run(["find", "/sys/fs/cgroup/", "-path", pattern, "-prune"], check=False).stdout
+            return w1.run(["find", hierarchy, "-path", pattern, "-prune"], check=False).stdout
 
         assert all(each.id in groups(f"{group}/*") for each in containers.running(w1, before))
         here.delete("Pod", "limited")
