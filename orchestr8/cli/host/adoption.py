@@ -30,15 +30,15 @@ _NOT_KEPT = ("name", "address", "joined_address", "data_dir", "masters", "podman
 _Sections = dict[str, dict[str, Any]]
 
 
-def is_cluster_of_up(settings: config.MasterSettings, folder: Path) -> bool:
-    """Return whether the master in ``folder`` belongs to `orchestr8 up`. ``settings`` are those of its files."""
-    if (folder / config.UP_FILE).exists():
+def is_cluster_of_up(settings: config.MasterSettings, data_dir: Path) -> bool:
+    """Return whether the master in ``data_dir`` belongs to `orchestr8 up`. ``settings`` are those of its files."""
+    if (data_dir / config.UP_FILE).exists():
         return True
-    if settings.members or files.load_authority(folder / "pki") is None:
+    if settings.members or files.load_authority(data_dir / "pki") is None:
         return False
     # The first release's `up` left no record. Unlike `master init` and `join`, it wrote no settings either.
-    has_worker = files.load_identity(folder.with_name("worker") / "pki") is not None
-    return not config.load_worker().worker.masters and (has_worker or not (folder / "raft").exists())
+    has_worker = files.load_identity(data_dir.with_name("worker") / "pki") is not None
+    return not config.load_worker().worker.masters and (has_worker or not (data_dir / "raft").exists())
 
 
 def keep_settings() -> None:
@@ -76,12 +76,12 @@ def node_name() -> str:
 
 def stop_up() -> None:
     """Stop `up` if it is running, and remove its records. Raises Failure."""
-    folder, worker = config.STATE_DIR / "master", config.load_worker().worker
+    data_dir, worker = config.STATE_DIR / "master", config.load_worker().worker
     pid = lifecycle.running_pid(Path(worker.run_dir))
-    if state_lock.is_held(folder) and not units.main_pid("master"):
+    if state_lock.is_held(data_dir) and not units.main_pid("master"):
         if not pid or pid == units.main_pid("worker"):
             hint = "stop it with ^C (its pods keep running), then repeat this command"
-            raise Failure(f"a master that systemd did not start is running on {folder}", hint, 4)
+            raise Failure(f"a master that systemd did not start is running on {data_dir}", hint, 4)
         click.echo(f"stopping `orchestr8 up` (process {pid}); its pods keep running")
         _terminate(pid)
     for role in reversed(units.ROLES):

@@ -44,17 +44,17 @@ class EarlierSetup:
         return bool(self.unfinished_command) or (also_worker and self.lacks_worker)
 
 
-def find_earlier_setup(file: Path, folder: Path) -> EarlierSetup:
+def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
     """Inspect a master's settings file and state directory. Raises ConfigError."""
-    has_ca, command = files.load_authority(folder / "pki") is not None, unfinished.command_in(folder)
+    has_ca, command = files.load_authority(data_dir / "pki") is not None, unfinished.command_in(data_dir)
     if not (has_ca or command):
         return EarlierSetup()
-    is_default = (file, folder) == (config.CONFIG_DIR / "master.toml", config.STATE_DIR / "master")
+    is_default = (file, data_dir) == (config.CONFIG_DIR / "master.toml", config.STATE_DIR / "master")
     settings = config.load_master(file) if file.exists() else config.load_master() if is_default else None
     settings = settings or config.MasterSettings()
     is_from_join = command == unfinished.JOIN or (file.with_suffix(".d") / "10-join.toml").exists()
-    is_from_up = not is_from_join and adoption.is_cluster_of_up(settings, folder)
-    name_file = folder / "raft" / IDENTITY
+    is_from_up = not is_from_join and adoption.is_cluster_of_up(settings, data_dir)
+    name_file = data_dir / "raft" / IDENTITY
     name = settings.master.name if settings.members else ""
     if name_file.exists():
         name = name_file.read_text().strip()
