@@ -2,7 +2,7 @@
 #   make demo        a cluster of three masters and two workers on this host, shown step by step, then taken down
 #   make demo KEEP=1 the same, left up; make demo-down takes it down
 #   make test        every test;  make check  ruff, mypy, import-linter, dead names;  make bench  figures as JSON
-#   make test-vm     the tests that need a real kernel, in virtual machines (ONLY=PART,...: see docs/testing.md)
+#   make test-vm     the tests that need a real kernel, in virtual machines (ONLY=PART,...: see docs/development/testing.md)
 #   make bench-node  what one node does and costs; make bench-api  requests and watches of the HTTPS API;
 #   make bench-store the replicated store beside etcd (QUICK=1: one short round; ONLY=PART,...: some parts)
 #   make bench-release  the start of a command from the one file, beside that from a virtual environment

@@ -31,7 +31,8 @@ No test runs these, so they are not known to work:
 {not_run}
 
 What they build on is served: [the kubelet's API](kubelet-api.md),
-[aggregated servers](../design/aggregated-servers.md), [log files](../run-applications.md#log-collectors).
+[aggregated servers](../development/design/aggregated-servers.md),
+[log files](../guide/run-applications.md#log-collectors).
 Prometheus has the rights and the configuration of [the example](../examples/prometheus.yaml); kube-prometheus'
 manifests were not installed.
 """

@@ -1,4 +1,4 @@
-"""Ask a master what changed (docs/design/history.md), for `history`, `timeline`, `diff` and `revert`."""
+"""Ask a master what changed (docs/development/design/history.md), for `history`, `timeline`, `diff` and `revert`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Serve /orchestr8/v1/usage: what nodes and pods used in the last 24 hours, asked of their workers each time.
 
 Paths and rights are those of metrics.k8s.io: ``nodes[/NAME]``, ``pods`` and ``namespaces/NAMESPACE/pods[/NAME]``.
-docs/logs-and-usage.md describes the answer.
+docs/guide/logs-and-usage.md describes the answer.
 """
 
 from __future__ import annotations

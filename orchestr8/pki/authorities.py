@@ -1,4 +1,5 @@
-"""Hold a master's certificate authorities: one as a rule, two while the CA is rotated (docs/design/ca-rotation.md).
+"""Hold a master's certificate authorities: one as a rule, two while the CA is rotated
+(docs/development/design/ca-rotation.md).
 
     step    trusted     signs clients and tokens    signs servers
     TRUST   old, new    old                         old

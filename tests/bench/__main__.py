@@ -1,4 +1,5 @@
-"""``python -m tests.bench [--output FILE] [--quick] [--only NAME,...]``: every figure of docs/benchmarks.md.
+"""``python -m tests.bench [--output FILE] [--quick] [--only NAME,...]``: every figure of
+docs/development/benchmarks.md.
 
 Root, the Debian packages of the Makefile, about ten minutes, and a machine that does nothing else. Prints a table and
 writes JSON. Nothing is asserted: a target that is missed is told, and so is what could not be measured. Parts:
@@ -27,7 +28,7 @@ _PARTS = ("decisions", "store", "bounds", "etcd", "idle", "pods", "restart", "le
 
 @dataclass(frozen=True)
 class Length:
-    """Say how often and how long to measure; ``full`` is what docs/benchmarks.md reports."""
+    """Say how often and how long to measure; ``full`` is what docs/development/benchmarks.md reports."""
 
     pods: int = 10
     fifties: int = 5

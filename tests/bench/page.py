@@ -1,4 +1,4 @@
-"""``python -m tests.bench.page RESULTS.json``: puts a run's figures into docs/benchmarks.md.
+"""``python -m tests.bench.page RESULTS.json``: puts a run's figures into docs/development/benchmarks.md.
 
 A row of a table there begins with a figure's name; what was measured, whether it was met and what stood beside it are
 taken from the run, the other cells are people's words. The lines between the two marks of the run's program tell when
@@ -18,7 +18,7 @@ from tests.bench import regressions
 from tests.bench.figures import spread
 from tests.bench.machine import ROOT
 
-PAGE = ROOT / "docs" / "benchmarks.md"
+PAGE = ROOT / "docs" / "development" / "benchmarks.md"
 
 
 def filled(page: str, results: Mapping[str, Any]) -> str:

@@ -1,4 +1,4 @@
-"""The examples of docs/migrate.md run as that page says: a Compose project, a Swarm stack, k3s and Nomad."""
+"""The examples of docs/guide/migrate.md run as that page says: a Compose project, a Swarm stack, k3s and Nomad."""
 
 from __future__ import annotations
 

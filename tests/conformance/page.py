@@ -23,8 +23,8 @@ Outcomes = Mapping[tuple[str, str], str]
 _HEAD = """# Conformance
 
 Each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`), with the tests that prove
-it. `make conformance` runs them and writes this page; [testing](../testing.md#conformance) says how a test names one.
-The tests are our own; Kubernetes' suite has not been run.
+it. `make conformance` runs them and writes this page; [testing](../development/testing.md#conformance) says how
+a test names one. The tests are our own; Kubernetes' suite has not been run.
 """
 _GATEWAY_HEAD = """# Conformance of Gateway API
 

@@ -1,4 +1,5 @@
-"""README.md and docs/install.md as a newcomer follows them on Debian 13: bare hosts, the file, and lines typed there.
+"""README.md and docs/guide/install.md as a newcomer follows them on Debian 13: bare hosts, the file, and lines typed
+there.
 
 The tests run in order on the same hosts, which become a cluster and leave it again.
 """
@@ -182,7 +183,7 @@ def test_the_cluster_of_up_is_adopted_despite_failures_and_then_grows_and_surviv
 
 def test_when_the_five_lines_have_returned_the_cluster_is_ready(cluster: Hosts) -> None:
     assert members(cluster["m3"]) == ("m1 m2 m3", "w1 w2")
-    (on_the_page,) = readme.blocks("Three masters and workers", "docs/install.md")
+    (on_the_page,) = readme.blocks("Three masters and workers", "docs/guide/install.md")
     assert on_the_page == [f"{name}# {line}" for name, line in readme.counted("cluster")]
     for name in MASTERS:
         assert cluster[name].type("find /var/lib/orchestr8/master ! -user orchestr8") == ""

@@ -10,5 +10,5 @@
 | field_sets.py | sets of fields in Kubernetes' form FieldsV1, and what is done with sets |
 
 Source: Kubernetes, "Server-Side Apply", and the API reference of ManagedFieldsEntry.
-Why so: docs/design/server-side-apply.md.
+Why so: docs/development/design/server-side-apply.md.
 """

@@ -1,7 +1,7 @@
 """Define a search in the logs of many pods, and cut a container's output into the lines that it asks for. Pure.
 
 Masters and workers share these shapes: ``LogSearch`` is the params of the stream ``pod.log_lines``, ``LogMessage`` each
-of its messages (docs/design/wire-protocol.md).
+of its messages (docs/development/design/wire-protocol.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Apply the objects of files, for `orchestr8 apply`. Applying them again changes nothing.
 
-The server merges each object (docs/design/server-side-apply.md).
+The server merges each object (docs/development/design/server-side-apply.md).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Each pod is counted once, whoever leads and whoever deletes pods: a pod is in the counts exactly when its finalizer is
 gone. Both are written in one transaction, which therefore must never be cut, so only so many pods are counted at once
-that it fits. See docs/design/jobs.md.
+that it fits. See docs/development/design/jobs.md.
 
 An end has two steps. First its reason is recorded (FailureTarget or SuccessCriteriaMet). Then, when no pod is left that
 runs or is not counted, the Job is Failed or Complete, and never changes again.

@@ -1,7 +1,7 @@
 """Serve /orchestr8/v1/logs/namespaces/NAMESPACE: the logs of a pod, a workload or a selector as one stream.
 
 The answer has one JSON object a line, over HTTP or in the messages of a WebSocket, which does not count among the six
-connections that a browser opens to a host. docs/logs-and-usage.md describes parameters and objects.
+connections that a browser opens to a host. docs/guide/logs-and-usage.md describes parameters and objects.
 """
 
 from __future__ import annotations

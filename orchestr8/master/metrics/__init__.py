@@ -1,1 +1,3 @@
-"""Serve a master's /metrics, with the names that Kubernetes' dashboards and alert rules expect (docs/monitoring.md)."""
+"""Serve a master's /metrics, with the names that Kubernetes' dashboards and alert rules expect
+(docs/guide/monitoring.md).
+"""

@@ -5,7 +5,7 @@ it is stored, so a pod that comes or goes costs no write, and no node learns of 
 node can only speak for addresses of its own range: whatever it reports, it gets nobody else's let in or out.
 
 The peers of one selection are sent as one set for each node that they run on. A change of a pod makes one such set
-dirty, and it is computed once however many nodes receive it. Pure. See docs/design/network-policies.md.
+dirty, and it is computed once however many nodes receive it. Pure. See docs/development/design/network-policies.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Rotate the cluster's CA and revoke certificates while everything runs (docs/design/ca-rotation.md).
+"""Rotate the cluster's CA and revoke certificates while everything runs (docs/development/design/ca-rotation.md).
 
 record.py       what the cluster's state holds of both
 rotation.py     the next step of a rotation

@@ -1,7 +1,7 @@
 """Decide the next steps of an upgrade from its record and from what the leader sees. Pure.
 
 Every host gets the file before any is restarted. Then masters switch one at a time, the leader last, then workers a few
-at a time. A host keeps the new version only when it is confirmed here; see docs/design/upgrades.md.
+at a time. A host keeps the new version only when it is confirmed here; see docs/development/design/upgrades.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.store.page RESULTS.json [BOUNDS.json]``: puts a run into docs/benchmarks.md.
+"""``python -m tests.bench.store.page RESULTS.json [BOUNDS.json]``: puts a run into docs/development/benchmarks.md.
 
 RESULTS is what tests.bench.store wrote, BOUNDS what tests.bench.bounds wrote. Everything between the two marks of the
 page is made here.

@@ -1,8 +1,8 @@
 """Hold each known defect of pysyncobj 0.3.17 against our use of it.
 
 As shipped the library loses or invents data in ways that were reproduced. The row numbers are those of the defects page
-behind docs/design (A: loses data, B: gets stuck, C: weakness). Where a row can be shown step by step without its guard,
-the test also shows that it then goes wrong.
+behind docs/development/design (A: loses data, B: gets stuck, C: weakness). Where a row can be shown step by step
+without its guard, the test also shows that it then goes wrong.
 """
 
 from __future__ import annotations

@@ -8,5 +8,5 @@
 | threads.py | what is computed in a thread instead |
 | streams.py | how many watches and other streams may a client have, and when do they end |
 
-The reasons for this design are in docs/design/fairness.md.
+The reasons for this design are in docs/development/design/fairness.md.
 """

@@ -35,7 +35,7 @@ class UsageSample(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def report(before: UsageSample, after: UsageSample) -> dict[str, Any]:
-    """Return the params of ``node.usage`` (docs/design/wire-protocol.md)."""
+    """Return the params of ``node.usage`` (docs/development/design/wire-protocol.md)."""
     window = max(after.monotonic_seconds - before.monotonic_seconds, 0.001)
     pods: dict[str, list[tuple[str, int, int]]] = {}
     for container in after.containers.values():

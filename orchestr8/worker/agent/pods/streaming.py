@@ -1,7 +1,7 @@
 """Serves what masters ask of this node's pods: logs, commands, input and output, and connections to ports.
 
-The messages are in docs/design/wire-protocol.md. Errors end the stream with their code; those that a user should read
-in the terminal come as ``{"error": ...}`` after the output.
+The messages are in docs/development/design/wire-protocol.md. Errors end the stream with their code; those that a user
+should read in the terminal come as ``{"error": ...}`` after the output.
 """
 
 from __future__ import annotations

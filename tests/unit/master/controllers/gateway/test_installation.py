@@ -114,7 +114,7 @@ def test_who_may_edit_a_namespace_writes_routes_and_its_administrator_gateways(l
 
 
 def test_the_example_of_the_manual_is_served(lab):
-    page = (Path(__file__).resolve().parents[5] / "docs" / "gateway.md").read_text()
+    page = (Path(__file__).resolve().parents[5] / "docs" / "guide" / "gateway.md").read_text()
     address = own_address()
     lab.apply(tls_secret("shop-tls", SITE), service("web", address, {"port": 80}))
     lab.apply(*yaml.safe_load_all(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1]))
