@@ -167,6 +167,25 @@ class Cluster:
             parts.append("\n".join([f"--- {file.name}", *tail]))
         return "\n".join(parts)
 
+    def diagnostics(self) -> str:
+        """Describe the nodes, pods, warnings and logs, so that a rare failure can be explained from its report."""
+        try:
+            nodes = [(node["metadata"]["name"], is_ready(node)) for node in self.api.items(NODES)]
+            pods, events = self.api.items("/api/v1/pods"), self.api.items("/api/v1/events?fieldSelector=type%3DWarning")
+        except Exception as error:  # noqa: BLE001 - the test may have broken the cluster in any way
+            return f"cannot read the API: {error!r}\n{self.logs()}"
+        lines = [f"nodes and their readiness: {nodes}"]
+        for pod in pods:
+            meta, status = pod["metadata"], pod["status"]
+            states = [each["state"] for each in status.get("containerStatuses", ())]
+            lines.append(
+                f"pod {meta['namespace']}/{meta['name']} on {pod['spec'].get('nodeName')}: "
+                f"{status['phase']} {status.get('message', '')} {states}"
+            )
+        for event in sorted(events, key=lambda each: int(each["metadata"]["resourceVersion"]))[-20:]:
+            lines.append(f"warning {event['involvedObject'].get('name')} {event.get('reason')}: {event.get('message')}")
+        return "\n".join([*lines, self.logs()])
+
     def _client(self, program: str, *arguments: str, check: bool, timeout_seconds: float) -> str:
         home = self.lab.folder / "client"  # caches of kubectl go with the lab
         environment = ["env", f"KUBECONFIG={self.kubeconfig}", f"HOME={home}"]

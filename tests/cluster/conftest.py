@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
@@ -50,11 +49,9 @@ def shared_cluster(session_lab_of: MakeLab) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def cluster(shared_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     """The one cluster of all tests here, whole and healthy again after each of them, whatever that one did to it."""
     yield shared_cluster
-    if request.node.stash.get(FAILED, False):
-        print(f"what the processes said last:\n{shared_cluster.logs()}", file=sys.stderr)
     shared_cluster.mend()
 
 
@@ -62,9 +59,13 @@ def cluster(shared_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Attach the state of the test's clusters to a failure, before teardown removes the evidence."""
     report = yield
     if report.failed:
         item.stash[FAILED] = True
+        fixtures = getattr(item, "funcargs", None) or {}
+        for failed_cluster in {value for value in fixtures.values() if isinstance(value, Cluster)}:
+            report.sections.append(("cluster state", failed_cluster.diagnostics()))
     return report
 
 

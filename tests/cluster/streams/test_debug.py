@@ -51,10 +51,11 @@ def test_a_copy_of_the_pod_with_a_debugger(kubectl: Program, cli: Program) -> No
 
 
 def test_a_node_and_its_files(kubectl: Program, cli: Program) -> None:
+    # Not the directory above: the worker replaces files there while the pod starts, and ls fails if an entry vanishes.
     for program in (kubectl, cli):
-        program("debug", "node/w1", f"--image={IMAGE}", "--", "ls", "/host/var/lib/orchestr8/worker")
+        program("debug", "node/w1", f"--image={IMAGE}", "--", "ls", "/host/var/lib/orchestr8/worker/pki")
         (name,) = kubectl.out("get", "pods", "-o", "name").split()
         kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", name, "--timeout=40s")
-        assert "pki" in kubectl.out("logs", name).split()
+        assert "ca.crt" in kubectl.out("logs", name).split()
         assert kubectl.out("get", name, "-o", "jsonpath={.spec.nodeName} {.spec.hostPID}") == "w1 true"
         kubectl("delete", name)
