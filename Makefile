@@ -1,21 +1,26 @@
-# Each target does its own set-up on a fresh Debian 12 or 13 host (root, network to the package registries).
-#   make demo        a cluster of three masters and two workers on this host, shown step by step, then taken down
-#   make demo KEEP=1 the same, left up; make demo-down takes it down
-#   make test        every test;  make check  ruff, mypy, import-linter, dead names;  make bench  figures as JSON
-#   make test-vm     the tests that need a real kernel, in virtual machines (ONLY=PART,...: see docs/development/testing.md)
-#   make bench-node  what one node does and costs; make bench-api  requests and watches of the HTTPS API;
-#   make bench-store the replicated store beside etcd (QUICK=1: one short round; ONLY=PART,...: some parts)
-#   make bench-release  the start of a command from the one file, beside that from a virtual environment
-#   make bench-ui    the dashboard with 5,000 pods and 20 browsers;  make screenshots  docs/images/
-#   make dist        the one file, .deb, wheel, checksums, signature and list of contents, into dist/
-#                    (ARCH=aarch64; SIGNING_KEY=FILE: see docs/reference/release.md)
-#   make conformance docs/reference/conformance.md, by the tests that it names (ONLY=PATH: by some of them)
+# Every target does its own setup on a fresh Debian 12 or 13 host that can reach the package registries.
+#
+#   make demo         Run three masters and two workers on this host (KEEP=1 leaves them up until `make demo-down`)
+#   make check        Run the linters and type checkers
+#   make test-unit    Run the unit tests; needs no root
+#   make test         Run the unit tests, then the main job on a real cluster
+#   make test-system  Run all other tests (ONLY=PART,...: see docs/development/testing.md)
+#   make test-vm      Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
+#   make simulate     Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
+#   make dist         Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
+#
+#   make bench, bench-api, bench-node, bench-store, bench-release, bench-ui
+#                     Run benchmarks (QUICK=1, ONLY=PART,...: see docs/development/benchmarks.md)
+#   make conformance  Regenerate the conformance pages by running their tests (ONLY=PATH)
+#   make screenshots  Regenerate docs/images/
+#   make lock         Regenerate requirements.lock and constraints.txt (UPGRADE=1)
 SHELL := /bin/bash
-# Debian's own interpreter first: it is built with profile and link-time optimisation, and takes a fifth less time.
+# Prefer Debian's interpreter: it is built with profile-guided and link-time optimisation, and is a fifth faster.
 PYTHON ?= $(shell for each in /usr/bin/python3 python3; do \
   $$each -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$each && exit; done; echo python3)
 VENV := .venv
 BIN := $(VENV)/bin
+PYTEST := env -u PYTHONDONTWRITEBYTECODE $(BIN)/pytest -q -p no:cacheprovider
 
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
@@ -26,7 +31,7 @@ VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdeb
                openssh-client iproute2 busybox-static curl zstd
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -34,18 +39,25 @@ demo: venv packages
 demo-down: venv
 	$(BIN)/python -m tests.demo down
 
-test: venv packages test-packages
-	@.ci/tests
+test-unit: venv
+	$(PYTEST) --numprocesses=auto --dist=loadfile tests/unit
+
+test: packages test-unit
+	$(PYTEST) tests/demo
+
+test-system: venv packages test-packages
+	@.ci/tests $(ONLY)
 
 test-vm: venv
 	@.ci/packages $(VM_PACKAGES)
 	$(BIN)/python -m tests.vm $(ONLY)
 
-check: venv
+check: venv .tmp/actionlint
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	.tmp/actionlint/bin/actionlint
 	$(BIN)/python -m tests.dead_names
 
 dist: venv
@@ -77,7 +89,7 @@ screenshots: venv packages .tmp/fonts
 bench-store: venv store-bench-packages
 	$(BIN)/python -m tests.bench.store $(BENCH_OPTIONS)
 
-# LEVEL: replica, store, cluster, or all (a tenth of the seeds as stores, a twentieth as clusters). FROM: go on from there.
+# LEVEL is replica, store, cluster or all (which runs a tenth as many stores and a twentieth as many clusters).
 SEEDS ?= 500
 FROM ?= 0
 LEVEL ?= all
@@ -87,22 +99,22 @@ simulate: venv
 conformance: venv packages test-packages
 	$(BIN)/python -m tests.conformance $(ONLY)
 
-# -- set-up -----------------------------------------------------------------------------------------
+# -- setup ------------------------------------------------------------------------------------------
 venv: $(VENV)/.done
 
-# python3-venv comes with Debian's own python3 only; another python3 (PYTHON=...) brings its venv along.
-# --no-deps: the lock is complete, and Debian 12's pip takes a locked package that is asked for with extras for unlocked.
+# Only Debian's python3 needs python3-venv. --no-deps is safe because the lock file is complete, and necessary because
+# Debian 12's pip treats a locked package as unpinned when another package requires it with extras.
 $(VENV)/.done: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "Python 3.11 or newer is needed"'
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "installing python3-venv"; apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv; }
-	@echo "making $(VENV): $$(grep -c == requirements.lock) Python packages, once, a minute or two"
+	@echo "creating $(VENV) with $$(grep -c == requirements.lock) Python packages; this takes a minute or two"
 	@$(PYTHON) -m venv $(VENV)
 	@set -o pipefail; $(BIN)/pip install --disable-pip-version-check --require-hashes --no-deps -r requirements.lock \
 	  | sed -u -n -e 's/^Collecting \([^ ]*\).*/  \1/p' -e 's/^Installing .*/  installing them/p'
 	@$(BIN)/pip install -q --disable-pip-version-check --no-deps --no-build-isolation -e .
 	@touch $@
 
-# Both lists of exact versions: the tests' and the users'. UPGRADE=1 takes the newest that pyproject.toml allows.
+# Pins exact versions for the tests and for users. UPGRADE=1 picks the newest that pyproject.toml allows.
 lock:
 	$(PYTHON) -m venv .tmp/uv && .tmp/uv/bin/pip install -q --disable-pip-version-check uv
 	$(PIN) --generate-hashes --group dev -o requirements.lock $(if $(UPGRADE),--upgrade)
@@ -115,7 +127,7 @@ packages:
 test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
 	@.ci/packages $(TEST_PACKAGES)
 
-# Only unpacked, because a host may have others in their place, or want no sudo. Debian's kubectl is an old one.
+# These are unpacked, not installed, so that they replace nothing on the host. Debian's kubectl serves as an old client.
 .tmp/kubernetes-client: UNPACKED := kubernetes-client
 .tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
 .tmp/sudo: UNPACKED := sudo
@@ -134,9 +146,9 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)
 
-# The newest that conda-forge has: Kubernetes' servers, Docker Compose, k9s, Traefik, Prometheus (Debian's is too old).
+# The newest builds from conda-forge, for programs that Debian lacks or has only in an old version.
 kubernetes-server: .tmp/kubernetes-server
-.tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
+.tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
 	@echo "installing $(@F) from conda-forge"
 	@rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@
