@@ -1,4 +1,4 @@
-"""``python -m tests.known_programs``: write docs/reference/programs.md from the marks ``program`` of the tests."""
+"""``python -m tests.known_programs``: generate docs/reference/programs.md from the tests' ``program`` markers."""
 
 from __future__ import annotations
 
@@ -17,30 +17,27 @@ NOT_RUN = (
 _TEXT = """\
 # Programs known to work
 
-The tests run these programs of others, unmodified. `python -m tests.known_programs` writes this page from their marks.
-No program runs from its maker's image: the programs come from Debian, conda-forge and PyPI.
+The tests run these third-party programs unmodified, from Debian, conda-forge or PyPI packages rather than from their
+official images. `python -m tests.known_programs` generates this page from the tests' markers.
 
-| program | how far | what it did | test |
+| program | extent | what is tested | test |
 |---|---|---|---|
 {rows}
 
-## Not run
-
-No test runs these, so they are not known to work:
+## Not tested
 
 {not_run}
 
-What they build on is served: [the kubelet's API](kubelet-api.md),
-[aggregated servers](../development/design/aggregated-servers.md),
-[log files](../guide/run-applications.md#log-collectors).
-Prometheus has the rights and the configuration of [the example](../examples/prometheus.yaml); kube-prometheus'
-manifests were not installed.
+The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
+[aggregated API servers](../development/design/aggregated-servers.md) and
+[log files](../guide/run-applications.md#log-collectors). Prometheus is tested with
+[the example configuration](../examples/prometheus.yaml), not with the kube-prometheus manifests.
 """
 
 
 @dataclass(frozen=True)
 class Run:
-    """Describe what one test does with one program. ``file`` is the test's, from the repository's root."""
+    """One test's use of one program. ``file`` is the test file, relative to the repository root."""
 
     program: str
     extent: str
@@ -49,7 +46,7 @@ class Run:
 
 
 def runs() -> Iterator[Run]:
-    """Yield what the marks say, which are read from the source."""
+    """Yield a run for each ``program`` marker in the test sources."""
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         source = path.read_text()
         for node in ast.walk(ast.parse(source)) if "mark.program" in source else ():
@@ -61,7 +58,7 @@ def runs() -> Iterator[Run]:
 
 
 def text() -> str:
-    """Return the page as it would be written today."""
+    """Return the generated page."""
     ordered = sorted(runs(), key=lambda run: (EXTENTS.index(run.extent), run.program.lower()))
     rows = [f"| {run.program} | {run.extent} | {run.what} | [{run.file.name}](../../{run.file}) |" for run in ordered]
     not_run = [f"- {name}" for name in NOT_RUN if name not in {run.program for run in ordered}]

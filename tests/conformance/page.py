@@ -1,7 +1,7 @@
-"""Write the page of a list in docs/reference/ from it, the tests that name its behaviours, and how these ended.
+"""Generate the conformance pages in docs/reference/ from the behaviour lists, their tests and the test results.
 
-The page itself records how a test ended. So a run of some tests leaves the results of the others, also of those that
-were moved to another file.
+The page itself stores the results. A partial run therefore keeps the results of all other tests, including tests that
+moved to another file.
 """
 
 from __future__ import annotations
@@ -20,30 +20,35 @@ NOT_RUN = "not run"
 # (behaviour, test) -> "pass", "not run", or "fail: " and why.
 Outcomes = Mapping[tuple[str, str], str]
 
-_HEAD = """# Conformance
+_HEAD = """# Kubernetes conformance
 
-Each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`), with the tests that prove
-it. `make conformance` runs them and writes this page; [testing](../development/testing.md#conformance) says how
-a test names one. The tests are our own; Kubernetes' suite has not been run.
+## The upstream suite
+
+On commit 175e209e, the Kubernetes 1.28.4 suite passed 377 of its 380 conformance specs unchanged. The other three pass
+once their expectations are those of 1.34. The suite was built from a third party's copy of the source and run with
+stand-in images. This is not a certification, and behaviour newer than 1.28 is covered only by our own tests.
+
+## Our own tests
+
+The tables map each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`) to
+[our tests](../development/testing.md) for it. `make conformance` runs them and generates this page.
 """
-_GATEWAY_HEAD = """# Conformance of Gateway API
+_GATEWAY_HEAD = """# Gateway API conformance
 
-Each case of Gateway API's public conformance suite at v1.6.1 (`tests/conformance/gateway_cases.txt`; those for meshes
-are left out), with the tests that prove it. `make conformance` runs them and writes this page. Core cases are those of
-the profiles GATEWAY-HTTP, GATEWAY-GRPC and GATEWAY-TLS.
+The tables map each case of the Gateway API v1.6.1 conformance suite (`tests/conformance/gateway_cases.txt`, without
+mesh cases) to our tests for it. `make conformance` runs them and generates this page. Core cases belong to the profiles
+GATEWAY-HTTP, GATEWAY-GRPC and GATEWAY-TLS.
 
-- The tests are our own, with objects and requests of their own. The suite itself has not been run, so this is no
-  conformance report.
-- Their objects pass the API server with the official definitions, then the controllers, and real HAProxy answers over
-  real connections. Except in `tests/cluster/`, the test plays the nodes: it starts HAProxy on loopback and follows a
-  Gateway's Service to its port.
-- They run with a pool of addresses. Without one only the oldest Gateway is served, which the suite does not allow for.
+- The upstream suite has not been run, so this is not a conformance report.
+- The tests use the real API server, the official definitions, the controllers and HAProxy. Most of them simulate the
+  nodes and run HAProxy on loopback.
+- They use an address pool. Without one, only the oldest Gateway is served, which the suite does not allow.
 """
 
 
 @dataclass(frozen=True)
 class Suite:
-    """Describes a list and its page. ``column``: the heading for the first part of the list's lines."""
+    """A behaviour list and its page. ``column`` is the table heading for the first field of each line in the list."""
 
     listed_in: str
     page: Path
@@ -68,7 +73,7 @@ def text(suite: Suite, outcomes: Outcomes) -> str:
     counts: Counter[str] = Counter()
     areas = []
     for area, members in groupby(behaviours(suite.listed_in), key=lambda behaviour: behaviour.area):
-        lines = [f"\n## {area}\n", f"| behaviour | {suite.column} | | shown by |", "|---|---|---|---|"]
+        lines = [f"\n## {area}\n", f"| behaviour | {suite.column} | result | tests |", "|---|---|---|---|"]
         for each in members:
             tests = {
                 test: outcomes.get((each.name, test)) or moved.get((each.name, _function(test)), NOT_RUN)
@@ -84,7 +89,7 @@ def text(suite: Suite, outcomes: Outcomes) -> str:
 
 
 def outcomes_on(page: str) -> dict[tuple[str, str], str]:
-    """Return what a page says of its tests."""
+    """Return the test results that a page records."""
     return {
         (row["name"], f"{test['path']}::{test['name']}"): test["own"] or row["outcome"]
         for row in _ROW.finditer(page)
@@ -103,6 +108,6 @@ def _function(test: str) -> str:
 
 
 def _link(test: str, own: str) -> str:
-    """``own``: how it ended, where that is not what the row says."""
+    """Return a link to the test, followed by its result ``own`` if that differs from the row's."""
     path, _, name = test.partition("::")
     return f"[{name}](../../{path}){f' ({own})' if own in (PASS, NOT_RUN) else ''}"

@@ -1,4 +1,4 @@
-"""The lines that README.md and the pages in docs/ tell their readers to type, as they stand there."""
+"""Extract commands from README.md and the pages in docs/, exactly as they are written."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _COUNTED = "docs/reference/commands-counted.md"
 
 
 def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
-    """The lines of each block of commands below the heading of the page, in order."""
+    """Return the lines of each code block under the heading, in order."""
     text = (ROOT / page).read_text()
     (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?:^## |\Z)", text, re.MULTILINE | re.DOTALL)
     code_blocks = re.findall(r"^ *```\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
@@ -19,7 +19,7 @@ def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
 
 
 def counted(task: str) -> list[tuple[str, str]]:
-    """Return host and line of each command of a task, after checking that the table has counted just these."""
+    """Return the host and command of each step of a task, and check that the table shows the same count."""
     (block,) = blocks(task.capitalize(), _COUNTED)
     (figures,) = re.findall(rf"^\| {task} \| (\S+) \|", (ROOT / _COUNTED).read_text(), re.MULTILINE)
     assert figures == f"{len(block)}/0"
@@ -28,7 +28,7 @@ def counted(task: str) -> list[tuple[str, str]]:
 
 
 def pasted(line: str, printed: str) -> str:
-    """Return the line of a page as it was really printed, with its token."""
+    """Return the printed join command that matches the documented one, with its real token."""
     pattern = re.escape(line).replace(re.escape("o8...."), r"o8\.\S+")
     (matched,) = re.findall(f"^ *({pattern})$", printed, re.MULTILINE)
     return str(matched)
