@@ -1,1 +1,1 @@
-"""Obtain certificates for Ingresses from a certificate authority by ACME; the leader does this for all nodes."""
+"""Obtain certificates for Ingresses and Gateways through ACME. The leader does this for all nodes."""

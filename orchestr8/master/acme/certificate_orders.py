@@ -1,8 +1,8 @@
-"""Decide which certificates must be obtained or renewed now. Pure: from the state and the time to orders.
+"""Determine which certificates must be obtained or renewed now. Pure.
 
-An Ingress's ``tls`` entry with hosts and a secretName, or a listener with a hostname and a Secret in its own namespace,
-is handled here when the Secret does not exist or was made here. A Secret that somebody else made is never changed, and
-what is meant for cert-manager is left to it. Wildcards cannot be validated over HTTP and are left to their owners.
+An order covers an Ingress ``tls`` entry with hosts and a secretName, or a listener with a hostname and a Secret in its
+own namespace, if that Secret is missing or was created by this issuer. Other Secrets are never modified, and objects
+annotated for cert-manager are left to it. Wildcards are skipped, because HTTP-01 cannot validate them.
 """
 
 from __future__ import annotations
@@ -36,15 +36,15 @@ from orchestr8.store.view import View
 HOSTS_ANNOTATION = "orchestr8.io/acme-hosts"
 RENEW_AT_ANNOTATION = "orchestr8.io/acme-renew-at"
 _CERT_MANAGER_ISSUERS = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
-_HOSTS_MAX = 100  # the limit of public authorities for one certificate
-_RENEW_AFTER = 2 / 3  # of its lifetime
-_RENEW_LATEST = 0.9  # whatever the authority suggests
+_HOSTS_MAX = 100  # public CAs' limit per certificate
+_RENEW_AFTER = 2 / 3  # fraction of the certificate's lifetime
+_RENEW_LATEST = 0.9  # upper bound, whatever the CA suggests
 
 
 class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """Ask for a certificate for ``hosts``, to be stored in the Secret ``namespace``/``secret``.
+    """A request for a certificate for ``hosts``, to be stored in the Secret ``namespace``/``secret``.
 
-    ``subject``: who wants it, and gets the events. ``addresses``: of its Gateway, if that has some of a pool.
+    ``subject``: the requesting object, which gets the events. ``addresses``: its Gateway's pool addresses, if any.
     """
 
     namespace: str
@@ -59,15 +59,15 @@ class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def due_orders(view: View, settings: AcmeSettings, now: dt.datetime) -> list[CertificateOrder]:
-    """Return the orders of Ingresses by age, then those of listeners; at most one for each Secret."""
+    """Return the due orders, at most one per Secret: Ingresses first, oldest first, then listeners."""
     orders: dict[str, CertificateOrder] = {}
-    for order in (*_of_ingresses(view), *_of_listeners(view)) if settings.directory else ():
+    for order in (*_ingress_orders(view), *_listener_orders(view)) if settings.directory else ():
         if len(order.hosts) <= _HOSTS_MAX and not any("*" in host for host in order.hosts):
             orders.setdefault(order.name, order)
     return [order for order in orders.values() if _is_due(view, order, settings, now)]
 
 
-def _of_ingresses(view: View) -> Iterator[CertificateOrder]:
+def _ingress_orders(view: View) -> Iterator[CertificateOrder]:
     ingresses = routing.served_ingresses(view) if cluster_settings(view).spec.ingress.enabled else []
     owned = certificates.host_owners(ingresses)
     for ingress in ingresses:
@@ -81,20 +81,20 @@ def _of_ingresses(view: View) -> Iterator[CertificateOrder]:
                 yield CertificateOrder(namespace=namespace, secret=tls.secret_name, subject=subject, hosts=named)
 
 
-def _of_listeners(view: View) -> Iterator[CertificateOrder]:
-    """Yield an order for the hosts of all listeners of one Gateway or ListenerSet that name the same Secret first."""
+def _listener_orders(view: View) -> Iterator[CertificateOrder]:
+    """Yield one order per Gateway or ListenerSet and Secret, for the listeners whose first certificateRef it is."""
     found = survey(view)
     for gateway in found.placed:
         service = service_of(view, gateway.resource) if found.has_pools else None
         addresses = load_balancer.addresses(service) if service is not None else ()
-        wanted: dict[tuple[Parsed[Any], str], dict[str, None]] = {}
+        hosts_by_secret: dict[tuple[Parsed[Any], str], dict[str, None]] = {}
         for listener in gateway.accepted if addresses or not found.has_pools else ():
             owner, host = listener.owner, listener.spec.hostname
             for to in listener.spec.tls.certificate_refs[:1] if host and listener.spec.ends_tls else ():
                 is_own = kind_text(to) == "Secret" and to.namespace in ("", owner.namespace) and not subdomain(to.name)
                 if is_own and not hosts(view).older_claim(host, owner.namespace, gateway):
-                    wanted.setdefault((owner, to.name), {})[host] = None
-        for (owner, secret), named in wanted.items():
+                    hosts_by_secret.setdefault((owner, to.name), {})[host] = None
+        for (owner, secret), named in hosts_by_secret.items():
             if not _is_for_cert_manager(view, owner.obj) and not _is_for_cert_manager(view, gateway.resource.obj):
                 yield CertificateOrder(
                     namespace=owner.namespace,
@@ -106,7 +106,7 @@ def _of_listeners(view: View) -> Iterator[CertificateOrder]:
 
 
 def _is_for_cert_manager(view: View, obj: Object) -> bool:
-    """Return whether it names an issuer of cert-manager, and that is installed."""
+    """Return whether the object names a cert-manager issuer and cert-manager is installed."""
     names_issuer = any(each in obj.metadata.annotations for each in _CERT_MANAGER_ISSUERS)
     return names_issuer and view.stored("CustomResourceDefinition", "", "certificates.cert-manager.io") is not None
 
@@ -130,15 +130,16 @@ def renewal_time(valid_from: dt.datetime, valid_until: dt.datetime) -> dt.dateti
 
 
 def identifier_at(secret: Secret | None, directory: str) -> str:
-    """Return the identifier of the Secret's certificate if this authority has issued it to us, else ""."""
-    is_its = secret is not None and secret.metadata.annotations.get(names.MADE_BY_ACME) == directory
-    return certificate_id(secret.data.get("tls.crt", b"")) if secret is not None and is_its else ""
+    """Return the identifier of the Secret's certificate if it was obtained from this CA, or ""."""
+    is_from_directory = secret is not None and secret.metadata.annotations.get(names.MADE_BY_ACME) == directory
+    return certificate_id(secret.data.get("tls.crt", b"")) if secret is not None and is_from_directory else ""
 
 
 def renewed_within(secret: Secret, start: dt.datetime, end: dt.datetime) -> Secret:
-    """Return the Secret with a time of renewal in the authority's window.
+    """Return the Secret with a renewal time inside the CA's suggested window.
 
-    The certificate decides where in it: renewals are spread as by chance, and the same window changes nothing.
+    The position in the window is a hash of the certificate, which spreads renewals out and is stable for the same
+    window.
     """
     renew_at = start + (end - start) * (zlib.crc32(secret.data["tls.crt"]) / 2**32)
     valid_from, valid_until = validity(secret.data["tls.crt"])
@@ -160,4 +161,4 @@ def _is_due(view: View, order: CertificateOrder, settings: AcmeSettings, now: dt
     try:
         return now >= dt.datetime.fromisoformat(annotations.get(RENEW_AT_ANNOTATION, ""))
     except (ValueError, TypeError):
-        return True  # somebody has changed the annotation
+        return True  # a user has edited the annotation

@@ -1,8 +1,7 @@
-"""Order certificates from one ACME authority, by HTTP requests that run in threads.
+"""ACME client that orders certificates from one CA. HTTP requests run in threads.
 
-Every request carries a nonce from the response before; when the authority refuses a nonce, the request is repeated.
-Source: RFC 8555, sections 6.5 (nonces), 7.1 to 7.5 (resources), 8.3 (HTTP challenge); RFC 9773 (renewal
-information).
+Each request carries the nonce from the previous response, and is retried if the CA rejects the nonce.
+Source: RFC 8555, sections 6.5 (nonces), 7.1 to 7.5 (resources), 8.3 (HTTP challenge); RFC 9773 (renewal information).
 """
 
 from __future__ import annotations
@@ -26,19 +25,19 @@ from orchestr8.version import VERSION
 
 _POLL_SECONDS = 2.0
 _WAIT_SECONDS = 180.0
-_RETRY_AFTER_SECONDS_MAX = 7 * 24 * 3600.0  # the longest window of a public authority's rate limits
+_RETRY_AFTER_SECONDS_MAX = 7 * 24 * 3600.0  # the longest rate limit window of a public CA
 _USER_AGENT = {"User-Agent": f"orchestr8/{VERSION}"}
-_NONCE_ATTEMPTS = 5  # when nonces are refused
+_NONCE_ATTEMPTS = 5  # attempts per request if nonces are rejected
 _BAD_NONCE = "urn:ietf:params:acme:error:badNonce"
 
-# Takes the answer for each challenge token, and returns when every proxy gives it.
+# Takes the response for each challenge token, and returns once every proxy serves them.
 Publish = Callable[[Mapping[str, str]], Awaitable[None]]
 
 
 class AcmeError(Orchestr8Error):
-    """Report that the authority refused a request; ``message`` is its own text.
+    """The CA rejected a request. ``message`` is the CA's own text.
 
-    ``retry_after_seconds`` is how long it wants to be left alone, or 0.
+    ``retry_after_seconds`` is the delay that the CA requested, or 0.
     """
 
     code = "AcmeRefused"
@@ -49,14 +48,14 @@ class AcmeError(Orchestr8Error):
 
 
 class ExternalAccount(msgspec.Struct, frozen=True):
-    """Hold the key of a customer's account at the authority."""
+    """The credentials for an external account binding."""
 
     key_id: str
     mac_key: bytes
 
 
 class RenewalWindow(msgspec.Struct, frozen=True):
-    """Hold the time within which the authority wants a certificate renewed."""
+    """The period in which the CA suggests renewing a certificate."""
 
     start: Annotated[dt.datetime, msgspec.Meta(tz=True)]
     end: Annotated[dt.datetime, msgspec.Meta(tz=True)]
@@ -67,7 +66,7 @@ class _RenewalInfo(msgspec.Struct, rename="camel"):
 
 
 class AcmeClient:
-    """Obtain certificates with one account at one authority."""
+    """Client for one account at one CA."""
 
     def __init__(
         self,
@@ -90,7 +89,7 @@ class AcmeClient:
         self._nonce = ""
 
     async def obtain(self, hosts: Sequence[str], key_pem: bytes, publish: Publish, replaces: str = "") -> bytes:
-        """Return a certificate chain in PEM. ``replaces`` is the identifier of the certificate that it renews.
+        """Return a PEM certificate chain. ``replaces`` is the identifier of the certificate being renewed.
 
         Raises AcmeError, Unavailable and RemoteProtocolError.
         """
@@ -119,7 +118,7 @@ class AcmeClient:
         return (await self._post(order["certificate"], None)).body
 
     async def renewal_window(self, certificate_id: str) -> tuple[RenewalWindow | None, float]:
-        """Return when to renew a certificate, None if the authority does not tell, and its seconds to ask again, or 0.
+        """Return the renewal window, or None if the CA offers none, and the seconds until the next check, or 0.
 
         Raises AcmeError, Unavailable and RemoteProtocolError.
         """
@@ -130,7 +129,7 @@ class AcmeClient:
         try:
             window = msgspec.convert(_json(response), _RenewalInfo).suggested_window
         except msgspec.ValidationError as error:
-            raise RemoteProtocolError(f"the authority's renewal information cannot be read: {error}") from error
+            raise RemoteProtocolError(f"cannot parse the ACME server's renewal information: {error}") from error
         return window if window.start < window.end else None, _retry_after_seconds(response)
 
     async def _read_directory(self) -> None:
@@ -151,7 +150,7 @@ class AcmeClient:
             self._account = (await self._post(url, account)).headers.get("location", "")
         except AcmeError as error:
             if external is None and (self._directory.get("meta") or {}).get("externalAccountRequired"):
-                remedy = "set ingress.acme.externalAccountBinding in the cluster's settings"
+                remedy = "set ingress.acme.externalAccountBinding in the cluster settings"
                 raise AcmeError(f"{error.message}: {remedy}", error.retry_after_seconds) from error
             raise
 
@@ -160,7 +159,7 @@ class AcmeClient:
         if replaces and "renewalInfo" in self._directory:
             try:
                 return await self._post(url, {**order, "replaces": replaces})
-            except AcmeError as error:  # it may be replaced already, or be of another account
+            except AcmeError as error:  # the certificate may already be replaced, or belong to another account
                 if error.retry_after_seconds:
                     raise
         return await self._post(url, order)
@@ -176,13 +175,13 @@ class AcmeClient:
                 raise AcmeError(_failure_reason(resource))
             seconds = _retry_after_seconds(response) or _POLL_SECONDS
             if trio.current_time() + seconds > deadline:
-                raise AcmeError(f"{url} does not become {statuses[-1]} within {_WAIT_SECONDS:g} s", seconds)
+                raise AcmeError(f"{url} did not become {statuses[-1]} within {_WAIT_SECONDS:g} s", seconds)
             await trio.sleep(seconds)
 
     async def _fetch(self, method: str, url: str) -> WebResponse:
         response = await self._web(method, url, None, _USER_AGENT, trust=self._trust)
         if response.status >= 400:
-            raise _refusal(url, response)
+            raise _acme_error(url, response)
         return response
 
     async def _post(self, url: str, payload: Any) -> WebResponse:
@@ -196,24 +195,24 @@ class AcmeClient:
             if response.status < 400:
                 return response
             if _problem(response).get("type") != _BAD_NONCE:
-                raise _refusal(url, response)
-        raise AcmeError(f"{url} refused {_NONCE_ATTEMPTS} nonces in a row")
+                raise _acme_error(url, response)
+        raise AcmeError(f"{url} rejected {_NONCE_ATTEMPTS} nonces in a row")
 
 
 def _problem(response: WebResponse) -> dict[str, Any]:
     try:
         return _json(response)
-    except RemoteProtocolError:  # a proxy before the authority answers with a page
+    except RemoteProtocolError:  # a proxy in front of the CA returned an HTML page
         return {}
 
 
-def _refusal(url: str, response: WebResponse) -> AcmeError:
-    detail = _problem(response).get("detail") or f"{url} answers {response.status}"
+def _acme_error(url: str, response: WebResponse) -> AcmeError:
+    detail = _problem(response).get("detail") or f"{url} returned HTTP {response.status}"
     return AcmeError(str(detail), _retry_after_seconds(response))
 
 
 def _retry_after_seconds(response: WebResponse) -> float:
-    """Return the seconds of the header Retry-After, or 0. A date in it is read by the authority's own clock."""
+    """Return Retry-After in seconds, or 0. A date is measured against the CA's own Date header."""
     text = response.headers.get("retry-after", "").strip()
     try:
         if text.isdecimal():
@@ -231,7 +230,7 @@ def _http_challenge(authorization: dict[str, Any]) -> dict[str, str]:
         if challenge.get("type") == "http-01":
             return {"token": str(challenge["token"]), "url": str(challenge["url"])}
     host = (authorization.get("identifier") or {}).get("value", "")
-    raise AcmeError(f"the authority offers no HTTP challenge for {host}")
+    raise AcmeError(f"the ACME server offers no HTTP challenge for {host}")
 
 
 def _failure_reason(resource: dict[str, Any]) -> str:
@@ -244,15 +243,17 @@ def _json(response: WebResponse) -> dict[str, Any]:
     try:
         return msgspec.json.decode(response.body, type=dict[str, Any])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise RemoteProtocolError(f"the authority answered with {response.status} and no JSON: {error}") from error
+        raise RemoteProtocolError(
+            f"the ACME server returned HTTP {response.status} with invalid JSON: {error}"
+        ) from error
 
 
-_SECONDS = 20.0
+_REQUEST_TIMEOUT_SECONDS = 20.0
 _BODY_BYTES_MAX = 1024 * 1024
 
 
 class WebResponse(msgspec.Struct, frozen=True):
-    """Hold a response; the names of its headers are in lower case."""
+    """An HTTP response. Header names are lowercase."""
 
     status: int
     headers: Mapping[str, str]
@@ -260,7 +261,7 @@ class WebResponse(msgspec.Struct, frozen=True):
 
 
 class WebClient(Protocol):
-    """Send HTTP requests; tests pass a fake."""
+    """An HTTP client. Tests pass a fake."""
 
     async def __call__(
         self,
@@ -271,9 +272,9 @@ class WebClient(Protocol):
         *,
         trust: str | None = None,
     ) -> WebResponse:
-        """Return the response.
+        """Send a request and return the response. Raises Unavailable.
 
-        ``trust`` has the accepted authorities in PEM, None for the system's. Raises Unavailable.
+        ``trust`` is a PEM bundle of trusted CAs, or None for the system's.
         """
         ...
 
@@ -281,13 +282,13 @@ class WebClient(Protocol):
 async def web_request(
     method: str, url: str, body: bytes | None = None, headers: Mapping[str, str] = {}, *, trust: str | None = None
 ) -> WebResponse:
-    send: Callable[[], WebResponse] = lambda: _ask(method, url, body, headers, trust)  # noqa: E731
+    send: Callable[[], WebResponse] = lambda: _send(method, url, body, headers, trust)  # noqa: E731
     return await trio.to_thread.run_sync(send, abandon_on_cancel=True)
 
 
-def _ask(method: str, url: str, body: bytes | None, headers: Mapping[str, str], trust: str | None) -> WebResponse:
+def _send(method: str, url: str, body: bytes | None, headers: Mapping[str, str], trust: str | None) -> WebResponse:
     parts = urlsplit(url)
-    # Authorities speak HTTPS. Plain HTTP is the check of a challenge at the cluster's own hosts, which must be direct.
+    # CAs use HTTPS. Plain HTTP is only the challenge self-check against the cluster's hosts, which must not be proxied.
     is_external = parts.scheme == "https"
     try:
         response, data = send_request(
@@ -297,7 +298,7 @@ def _ask(method: str, url: str, body: bytes | None, headers: Mapping[str, str], 
             headers,
             proxy=proxy_for_url(parts) if is_external else None,
             tls=ssl.create_default_context(cadata=trust) if is_external else None,
-            timeout_seconds=_SECONDS,
+            timeout_seconds=_REQUEST_TIMEOUT_SECONDS,
             response_bytes=_BODY_BYTES_MAX,
         )
         return WebResponse(response.status, {name.lower(): value for name, value in response.getheaders()}, data)

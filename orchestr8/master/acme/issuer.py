@@ -1,8 +1,8 @@
-"""Obtain and renew the certificates of Ingresses and listeners while this master leads, one after the other.
+"""Obtain and renew the certificates of Ingresses and listeners, one at a time, while this master is the leader.
 
-The answers to the authority's challenges go into a ConfigMap, and the controllers send them to every proxy.
-Only when each address answers is the authority told to check. The certificate becomes a Secret, so all nodes serve it,
-and it survives them. An authority that tells when to renew is asked from time to time: it may revoke early.
+Challenge responses are written to a ConfigMap, which the controllers distribute to every proxy. The CA is asked to
+validate only after every address serves them. The certificate is stored in a Secret, so all nodes serve it and it
+survives the loss of any of them. If the CA provides renewal information, it is polled, because the CA may revoke early.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ from orchestr8.pki.acme import AccountKey, certificate_id, new_key_pem, validity
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
 
-_CHECK_SECONDS = 60.0  # renewals become due without any change in the state
-_SETTLE_SECONDS = 0.5  # an Ingress and its Secret are often made together
+_CHECK_SECONDS = 60.0  # renewals become due without any state change
+_SETTLE_SECONDS = 0.5  # an Ingress and its Secret are often created together
 _LOOKUP_SECONDS = 10.0
-_RENEWAL_INFO_SECONDS = 6 * 3600.0  # unless the authority says when to ask again
+_RENEWAL_INFO_SECONDS = 6 * 3600.0  # unless the CA sends Retry-After
 _RENEWAL_INFO_SECONDS_MAX = 24 * 3600.0
 _PUBLISHED_SECONDS = 60.0
 _POLL_SECONDS = 0.3
@@ -53,7 +53,7 @@ Resolve = Callable[[str], Awaitable[list[str]]]
 
 
 async def resolve_host(host: str) -> list[str]:
-    """Return the addresses that this master's DNS knows of a name; none if it cannot tell."""
+    """Resolve a name with this master's DNS. Return an empty list if the lookup fails."""
     try:
         return [str(entry[4][0]) for entry in await trio.socket.getaddrinfo(f"{host}.", None)]
     except (OSError, UnicodeError):
@@ -68,10 +68,10 @@ async def run_issuer(
     web: WebClient,
     resolve: Resolve = resolve_host,
 ) -> None:
-    """Run for one term of leadership, until cancelled."""
+    """Run for one leadership term, until cancelled."""
     issuer = _Issuer(leadership, store, clock, names_, web, resolve)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(issuer.follow)
+        nursery.start_soon(issuer.watch_changes)
         await issuer.run()
 
 
@@ -92,12 +92,12 @@ class _Issuer:
         self._web = web
         self._resolve = resolve
         self._changed = trio.Event()
-        # A changed order or changed settings run at once.
+        # Keyed by order and settings, so that a change to either resets the backoff.
         self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], retries.Failures] = {}
-        self._ask_again_at: dict[str, float] = {}  # about the renewal of a certificate, by its identifier
+        self._next_renewal_check: dict[str, float] = {}  # certificate identifier -> next check of its renewal window
         self._looked_up_at = -_CHECK_SECONDS
 
-    async def follow(self) -> None:
+    async def watch_changes(self) -> None:
         while True:
             self._changed.set()
             try:
@@ -106,7 +106,7 @@ class _Issuer:
                         if any(change.key.kind in _KINDS for change in batch):
                             self._changed.set()
             except Expired:
-                continue  # too many changes were missed: check everything
+                continue  # the watch fell behind, so check everything
 
     async def run(self) -> None:
         while True:
@@ -115,17 +115,17 @@ class _Issuer:
                 await trio.sleep(_SETTLE_SECONDS)
             self._changed = trio.Event()
             settings = self._settings()
-            if not settings.acme.directory or not self._is_switched_on():
+            if not settings.acme.directory or not self._is_enabled():
                 continue
             orders = certificate_orders.due_orders(self._store.view(), settings.acme, self._clock.now())
             current = {(order, settings.acme) for order in orders}
             self._failures = {key: failed for key, failed in self._failures.items() if key in current}
-            await self._notice_mended_names()
+            await self._detect_dns_changes()
             for order in orders:
                 await self._process(order, settings.acme)
-            await self._follow_renewal_windows(settings.acme)
+            await self._refresh_renewal_windows(settings.acme)
 
-    async def _notice_mended_names(self) -> None:
+    async def _detect_dns_changes(self) -> None:
         if trio.current_time() >= self._looked_up_at + _CHECK_SECONDS:
             self._looked_up_at = trio.current_time()
             for key, failures in self._failures.items():
@@ -138,16 +138,16 @@ class _Issuer:
                 addresses.update((host, address) for address in await self._resolve(host))
         return frozenset(addresses)
 
-    async def _follow_renewal_windows(self, settings: AcmeSettings) -> None:
-        """Ask the authority when it wants its certificates renewed, and write that into their Secrets."""
+    async def _refresh_renewal_windows(self, settings: AcmeSettings) -> None:
+        """Fetch the CA's renewal window for each certificate, and record the renewal time in its Secret."""
         secrets = {
             identifier: secret
             for secret in self._store.view().list(Secret)
             if (identifier := certificate_orders.identifier_at(secret, settings.directory or ""))
         }
-        self._ask_again_at = {each: at for each, at in self._ask_again_at.items() if each in secrets}
+        self._next_renewal_check = {each: at for each, at in self._next_renewal_check.items() if each in secrets}
         for identifier, secret in secrets.items():
-            if trio.current_time() < self._ask_again_at.get(identifier, 0.0):
+            if trio.current_time() < self._next_renewal_check.get(identifier, 0.0):
                 continue
             seconds = 0.0
             try:
@@ -157,12 +157,12 @@ class _Issuer:
                     await self._write(Update(changed))
             except Orchestr8Error as error:
                 seconds = error.retry_after_seconds if isinstance(error, AcmeError) else seconds
-                _log.info("no renewal information", secret=secret.metadata.name, why=error.message)
+                _log.info("cannot fetch renewal information", secret=secret.metadata.name, why=error.message)
             seconds = min(max(seconds or _RENEWAL_INFO_SECONDS, _CHECK_SECONDS), _RENEWAL_INFO_SECONDS_MAX)
-            self._ask_again_at[identifier] = trio.current_time() + seconds
+            self._next_renewal_check[identifier] = trio.current_time() + seconds
 
     async def _process(self, order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> None:
-        """Process an order unless it has failed recently; ``settings`` are those that made it due."""
+        """Process an order unless it is in backoff. ``settings`` are the settings under which it became due."""
         failures = self._failures.get((order, settings))
         if failures is not None and trio.current_time() < failures.again_at:
             return
@@ -170,16 +170,18 @@ class _Issuer:
             await self._obtain(order, settings)
         except Orchestr8Error as error:
             failures = failures or retries.Failures(addresses=await self._addresses(order))
-            now, asked_seconds = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
-            self._failures[order, settings] = failures = retries.after_failure(failures, now, asked_seconds)
+            now, retry_after = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
+            self._failures[order, settings] = failures = retries.after_failure(failures, now, retry_after)
             seconds = round(failures.again_at - now)
-            _log.warning("no certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
+            _log.warning("cannot obtain certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
             await self._record_event(
                 order, "Warning", "CertificateFailed", f"{', '.join(order.hosts)}: {error.message}"
             )
         else:
             self._failures.pop((order, settings), None)
-            await self._record_event(order, "Normal", "CertificateObtained", f"for {', '.join(order.hosts)}")
+            await self._record_event(
+                order, "Normal", "CertificateObtained", f"Obtained a certificate for {', '.join(order.hosts)}"
+            )
 
     async def _obtain(self, order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> None:
         directory, client, key = settings.directory or "", await self._client(settings), new_key_pem()
@@ -196,8 +198,8 @@ class _Issuer:
         renew_at = certificate_orders.renewal_time(valid_from, valid_until)
         secret = certificate_orders.certificate_secret(order, existing, directory, chain, key, renew_at)
         await self._write(Update(secret) if existing is not None else Create(secret))
-        if replaces:  # an authority whose every window has passed must not get order after order
-            self._ask_again_at[certificate_id(chain)] = trio.current_time() + _RENEWAL_INFO_SECONDS
+        if replaces:  # avoid a renewal loop if the CA always suggests a window in the past
+            self._next_renewal_check[certificate_id(chain)] = trio.current_time() + _RENEWAL_INFO_SECONDS
         _log.info("certificate obtained", secret=order.name, hosts=order.hosts, until=valid_until.isoformat())
 
     async def _client(self, settings: AcmeSettings) -> AcmeClient:
@@ -219,12 +221,14 @@ class _Issuer:
             f"{names.NAMESPACE}/{binding.secret_name}",
         )
         if not text:
-            raise NotFound(f"there is no secret {name} with an entry {_MAC_KEY}: put the external account's key there")
+            raise NotFound(
+                f"secret {name} does not exist or has no key {_MAC_KEY!r}: store the external account's MAC key there"
+            )
         try:
             return ExternalAccount(binding.key_id or "", base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4)))
         except ValueError:
             raise CorruptState(
-                f"the entry {_MAC_KEY} of secret {name} must be base64url, as the authority gave it"
+                f"the key {_MAC_KEY!r} of secret {name} must be base64url, as provided by the CA"
             ) from None
 
     async def _account(self) -> bytes:
@@ -239,19 +243,19 @@ class _Issuer:
         return pem
 
     async def _publish(self, order: certificate_orders.CertificateOrder, challenges: Mapping[str, str]) -> None:
-        """Store the answers and return when every proxy that the authority may ask gives them."""
+        """Store the challenge responses, and wait until every proxy that the CA may contact serves them."""
         await self._store_challenges(challenges)
         with trio.move_on_after(_PUBLISHED_SECONDS):
             for token, expected in challenges.items():
                 path = f"{CHALLENGE_PATH}{token}"
-                while not await self._all_proxies_answer(order, path, expected):  # noqa: ASYNC110 - the state of other hosts
+                while not await self._all_proxies_serve(order, path, expected):  # noqa: ASYNC110 - polls other hosts
                     await trio.sleep(_POLL_SECONDS)
             return
         raise DeadlineExceeded(
-            "not every proxy answers the authority's challenge: see orchestr8 get pods -n kube-system"
+            "not every proxy serves the ACME challenge: check the proxies with orchestr8 get pods -n kube-system"
         )
 
-    async def _all_proxies_answer(self, order: certificate_orders.CertificateOrder, path: str, expected: str) -> bool:
+    async def _all_proxies_serve(self, order: certificate_orders.CertificateOrder, path: str, expected: str) -> bool:
         on_nodes = pods.node_proxies(self._settings())
         ready = [pod for pod in pods.proxies(self._store.view(), on_nodes) if pod.is_ready]
         addresses = order.addresses or [pod.status.host_ip for pod in ready if pod.status.host_ip]
@@ -291,11 +295,11 @@ class _Issuer:
         event = PlannedEvent(subject.obj, type_, reason, message)
         txn = record_events(self._store.view(), [("acme-controller", event)], self._clock.now(), self._names)
         if txn.writes:
-            with contextlib.suppress(Orchestr8Error):  # a lost event does no harm
+            with contextlib.suppress(Orchestr8Error):  # losing an event is harmless
                 await self._leadership.propose(txn)
 
     def _settings(self) -> IngressSettings:
         return cluster_settings(self._store.view()).spec.ingress
 
-    def _is_switched_on(self) -> bool:
+    def _is_enabled(self) -> bool:
         return bool(self._settings().enabled or cluster_settings(self._store.view()).spec.gateway.enabled)

@@ -1,7 +1,7 @@
-"""Decide when a failed order is tried again. Pure.
+"""Backoff for failed ACME orders. Pure.
 
-The waits grow, because authorities limit failures. Most orders fail because a name does not lead to the cluster yet, so
-they begin anew when the names get an address that they did not have: somebody has mended DNS.
+The delay grows exponentially, because CAs rate-limit failures. Most orders fail because a name does not resolve to the
+cluster yet, so the backoff resets when a name gets a new address, which suggests that DNS was fixed.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ import msgspec
 
 _SECONDS_FIRST = 60.0
 _SECONDS_MAX = 6 * 3600.0
-_RESTARTS_MAX = 5  # the addresses of some names change all the time
+_RESTARTS_MAX = 5  # some names change their addresses constantly
 
 
 class Failures(msgspec.Struct, frozen=True):
-    """Describe the failures of one order in a row. Times are seconds of a monotonic clock.
+    """The consecutive failures of one order. Times are monotonic seconds.
 
-    ``not_before`` is what the authority asked for, and ``addresses`` are the (host, address) seen so far.
+    ``not_before`` comes from the CA's Retry-After. ``addresses`` are the (host, address) pairs seen so far.
     """
 
     count: int = 0
@@ -34,7 +34,7 @@ def after_failure(before: Failures, now: float, retry_after_seconds: float) -> F
 
 
 def after_lookup(before: Failures, addresses: frozenset[tuple[str, str]]) -> Failures:
-    """Return the failures given the addresses that the order's hosts have now."""
+    """Reset the backoff if the order's hosts resolve to a new address."""
     if addresses <= before.addresses or before.restarts >= _RESTARTS_MAX:
         return before
     return Failures(

@@ -1,1 +1,1 @@
-"""Scale workloads by HorizontalPodAutoscalers: usage becomes a number of replicas, and that a write."""
+"""The HorizontalPodAutoscaler controller, which scales workloads based on their metrics."""

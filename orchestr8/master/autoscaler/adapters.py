@@ -1,4 +1,4 @@
-"""Compute what to ask an adapter for a custom or external metric, and how many replicas its answer calls for. Pure.
+"""Build adapter queries for custom and external metrics, and compute replica counts from the responses. Pure.
 
 An adapter, such as prometheus-adapter or KEDA, is an aggregated API server for custom.metrics.k8s.io or
 external.metrics.k8s.io. Source: Kubernetes, "Horizontal Pod Autoscaling" and the references of those two APIs.
@@ -32,17 +32,17 @@ from orchestr8.api.workloads.autoscaling import (
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, replicas_for_pods
 from orchestr8.store.view import View
 
-_VERSIONS = {"custom": ("v1beta2", "v1beta1"), "external": ("v1beta1",)}  # the preferred one first
+_VERSIONS = {"custom": ("v1beta2", "v1beta1"), "external": ("v1beta1",)}  # in order of preference
 
 
 class AdapterQuery(msgspec.Struct, frozen=True):
-    """Holds one question: the name of the APIService, and the path with its query."""
+    """One adapter request: the name of the APIService, and the path with its query string."""
 
     api_service: str
     path: str
 
 
-AdapterAnswers = Mapping[AdapterQuery, bytes | str]  # the body, or in words why there is none
+AdapterAnswers = Mapping[AdapterQuery, bytes | str]  # the response body, or an error message
 
 
 class _Described(msgspec.Struct):
@@ -59,7 +59,7 @@ class _Values(msgspec.Struct):
 
 
 def query(view: View, metric: MetricSpec, workload: Any) -> AdapterQuery | str:
-    """Return what to ask for a metric of the workload, or why nothing can be asked."""
+    """Return the query for a metric of the workload, or an error message."""
     source = metric.pods or metric.object or metric.external
     if source is None:
         return f"no adapter serves metrics of type {metric.type}"
@@ -68,20 +68,20 @@ def query(view: View, metric: MetricSpec, workload: Any) -> AdapterQuery | str:
     version = next((each for each in _VERSIONS[api] if view.get(APIService, "", f"{each}.{group}")), None)
     if version is None:
         return f"no {api} metrics API ({group}) registered"
-    chosen = selectors.format_object(source.metric.selector)
-    parameters = {"metricLabelSelector" if api == "custom" else "labelSelector": chosen}
-    about: tuple[str, ...] = ()
+    selector = selectors.format_object(source.metric.selector)
+    parameters = {"metricLabelSelector" if api == "custom" else "labelSelector": selector}
+    subject: tuple[str, ...] = ()
     if metric.pods is not None:
-        about, parameters["labelSelector"] = ("pods", "*"), str(selectors.of_workload(workload.spec.selector))
+        subject, parameters["labelSelector"] = ("pods", "*"), str(selectors.of_workload(workload.spec.selector))
     elif metric.object is not None:
         described = metric.object.described_object
         if (resource := _resource(view, described)) is None:
             return f'no matches for kind "{described.kind}" in version "{described.api_version or ""}"'
-        # An autoscaler can only follow the namespace that it is in.
-        about = ("metrics",) if resource == "namespaces" else (resource, described.name)
-    parts = ("apis", group, version, "namespaces", workload.metadata.namespace, *about, source.metric.name)
-    if wrong := next((part for part in parts if syntax.path_segment(part)), None):
-        return f'invalid name "{wrong}": {syntax.path_segment(wrong)}'
+        # An autoscaler can only use metrics of its own namespace.
+        subject = ("metrics",) if resource == "namespaces" else (resource, described.name)
+    parts = ("apis", group, version, "namespaces", workload.metadata.namespace, *subject, source.metric.name)
+    if invalid := next((part for part in parts if syntax.path_segment(part)), None):
+        return f'invalid name "{invalid}": {syntax.path_segment(invalid)}'
     path = "".join(f"/{quote(part, safe='*:')}" for part in parts)
     text = urlencode(sorted((name, value) for name, value in parameters.items() if value))
     return AdapterQuery(f"{version}.{group}", f"{path}?{text}" if text else path)
@@ -102,41 +102,43 @@ def _resource(view: View, described: CrossVersionObjectReference) -> str | None:
 def propose_replicas(
     view: View, metric: MetricSpec, workload: Any, pods: Sequence[Pod], answers: AdapterAnswers, tolerance: Tolerance
 ) -> MetricProposal:
-    """Compute the proposal of a metric of type Pods, Object or External. ``pods``: those of the workload."""
-    source, asked = metric.pods or metric.object or metric.external, query(view, metric, workload)
-    if source is None or isinstance(asked, str):
-        return MetricProposal(problem=str(asked))
+    """Compute the proposal for a Pods, Object or External metric. ``pods`` are the workload's pods."""
+    source, request = metric.pods or metric.object or metric.external, query(view, metric, workload)
+    if source is None or isinstance(request, str):
+        return MetricProposal(problem=str(request))
     name = source.metric.name
-    values = _values(answers.get(asked, "it has not been asked yet"), "external" if metric.external else "custom")
+    values = _parse_values(
+        answers.get(request, "the metric has not been queried yet"), "external" if metric.external else "custom"
+    )
     if isinstance(values, str):
         return MetricProposal(problem=f"unable to get {'external ' if metric.external else ''}metric {name}: {values}")
     if metric.pods is not None:
-        return _of_pods(metric.pods, dict(values), pods, workload.spec.replicas, tolerance)
+        return _propose_for_pods(metric.pods, dict(values), pods, workload.spec.replicas, tolerance)
     total = sum((value for _, value in values), Fraction(0)) if metric.external else values[0][1]
-    replicas, current = _of_total(total, source.target, workload, pods, tolerance)
+    replicas, current = _replicas_for_total(total, source.target, workload, pods, tolerance)
     if metric.object is not None:
         described = metric.object.described_object
-        of_object = ObjectMetricStatus(current=current, described_object=described, metric=source.metric)
-        status = MetricStatus(type=metric.type, object=of_object)
+        object_status = ObjectMetricStatus(current=current, described_object=described, metric=source.metric)
+        status = MetricStatus(type=metric.type, object=object_status)
         return MetricProposal(replicas, status, f"{described.kind} metric {name}")
     status = MetricStatus(type=metric.type, external=ExternalMetricStatus(current=current, metric=source.metric))
-    chosen = selectors.format_object(source.metric.selector) or "nil"
-    return MetricProposal(replicas, status, f"external metric {name}({chosen})")
+    selector = selectors.format_object(source.metric.selector) or "nil"
+    return MetricProposal(replicas, status, f"external metric {name}({selector})")
 
 
-def _values(answer: bytes | str, api: str) -> list[tuple[str, Fraction]] | str:
-    """Return each value with the name of the object that it describes, at least one; or why there is none."""
-    if isinstance(answer, str):
-        return f"unable to fetch metrics from {api} metrics API: {answer}"
+def _parse_values(response: bytes | str, api: str) -> list[tuple[str, Fraction]] | str:
+    """Return at least one (object name, value) pair, or an error message."""
+    if isinstance(response, str):
+        return f"unable to fetch metrics from {api} metrics API: {response}"
     try:
-        items = msgspec.json.decode(answer, type=_Values).items or []
+        items = msgspec.json.decode(response, type=_Values).items or []
         values = [(each.described_object.name, quantity.parse(str(each.value))) for each in items]
     except (msgspec.MsgspecError, ValueError) as error:
-        return f"the answer of the {api} metrics API cannot be read: {error}"
+        return f"cannot parse the response of the {api} metrics API: {error}"
     return values or f"no metrics returned from {api} metrics API"
 
 
-def _of_pods(
+def _propose_for_pods(
     source: PodsMetricSource, values: Mapping[str, Fraction], pods: Sequence[Pod], current: int, tolerance: Tolerance
 ) -> MetricProposal:
     live = [pod for pod in pods if pod.metadata.deletion_timestamp is None and pod.status.phase != "Failed"]
@@ -146,26 +148,26 @@ def _of_pods(
     if not known:
         return MetricProposal(problem="did not receive metrics for targeted pods (pods might be unready)")
     goals = dict.fromkeys((*unready, *started), quantity.parse(source.target.average_value or "0"))
-    silent = [name for name in started if name not in known]
-    replicas = replicas_for_pods(known, unready, silent, goals, goals, current, tolerance)
-    average = _text(math.floor(sum(known.values(), Fraction(0)) * 1000 / len(known)))
+    missing = [name for name in started if name not in known]
+    replicas = replicas_for_pods(known, unready, missing, goals, goals, current, tolerance)
+    average = _format_millis(math.floor(sum(known.values(), Fraction(0)) * 1000 / len(known)))
     status = PodsMetricStatus(current=MetricValueStatus(average_value=average), metric=source.metric)
     return MetricProposal(replicas, MetricStatus(type="Pods", pods=status), f"pods metric {source.metric.name}")
 
 
-def _of_total(
+def _replicas_for_total(
     total: Fraction, target: MetricTarget, workload: Any, pods: Sequence[Pod], tolerance: Tolerance
 ) -> tuple[int, MetricValueStatus]:
-    """Return the replicas for one value of the whole workload, and that value as the status shows it."""
-    goal = quantity.parse(target.average_value or target.value or "1")  # validation has seen that one is above 0
+    """Return the replica count for a workload-wide metric value, and that value for the status."""
+    goal = quantity.parse(target.average_value or target.value or "1")  # validation ensures that one is positive
     if target.average_value is None:
         ready = sum(pod.status.phase == "Running" and pod.is_ready for pod in pods)
         replicas = workload.spec.replicas if tolerance.covers(total / goal) else math.ceil(total / goal * ready)
-        return replicas, MetricValueStatus(value=_text(math.ceil(total * 1000)))
-    there = workload.status.replicas or 0
-    replicas = there if there and tolerance.covers(total / goal / there) else math.ceil(total / goal)
-    return replicas, MetricValueStatus(average_value=_text(math.ceil(total * 1000 / max(there, 1))))
+        return replicas, MetricValueStatus(value=_format_millis(math.ceil(total * 1000)))
+    existing = workload.status.replicas or 0
+    replicas = existing if existing and tolerance.covers(total / goal / existing) else math.ceil(total / goal)
+    return replicas, MetricValueStatus(average_value=_format_millis(math.ceil(total * 1000 / max(existing, 1))))
 
 
-def _text(thousandths: int) -> str:
+def _format_millis(thousandths: int) -> str:
     return quantity.format_nanos("", thousandths * 10**6)

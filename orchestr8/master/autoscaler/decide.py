@@ -1,12 +1,12 @@
-"""Decide what one look at a HorizontalPodAutoscaler leads to: perhaps another number of replicas, and its status.
+"""Reconcile a HorizontalPodAutoscaler: compute the replica count and the status. Pure.
 
-Every metric proposes a number, and the highest counts. While one of them has no value, the workload never gets fewer
-replicas; while none has, it stays as it is. Only ``spec.replicas`` of the workload is written, as any user would.
+Each metric proposes a replica count, and the highest wins. If one metric is unavailable the workload is never scaled
+down, and if all are, it is not scaled at all. Only the workload's ``spec.replicas`` is written.
 
-Then the change is limited. First by the recent recommendations: more replicas only as far as all of them agreed, fewer
-only as far as none wanted more. Then by the policies: how many came and went in the last seconds bounds what may come
-and go now. Then by minimum and maximum. Pure. Source: Kubernetes, "Horizontal Pod Autoscaling" (configurable scaling
-behavior).
+The change is then limited in three steps. Stabilization scales up only to the lowest recent recommendation, and down
+only to the highest. The scaling policies limit the change per period. Finally, minReplicas and maxReplicas apply.
+
+Source: Kubernetes, "Horizontal Pod Autoscaling" (configurable scaling behavior).
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update, UpdateStat
 from orchestr8.store.view import View
 
 ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
-_SCALED = {kind.kind: kind for kind in KINDS if kind.subresource("scale") is not None}
-_GOT = ("True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
+_SCALABLE_KINDS = {kind.kind: kind for kind in KINDS if kind.subresource("scale") is not None}
+_SUCCEEDED_GET_SCALE = ("True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
 _IN_RANGE = ("False", "DesiredWithinRange", "the desired count is within the acceptable range")
 
 _Conditions = dict[str, tuple[str, str, str]]  # condition -> status, reason, message
-_KEPT_SECONDS = 3600  # no rule may look further back
+_HISTORY_SECONDS = 3600  # the longest window or period that a rule can have
 _READY = ("ReadyForNewScale", "recommended size matches current size")
 
 
@@ -51,27 +51,27 @@ def decide(
     key: Key,
     now: Moment,
     usage: Mapping[str, NodeUsage],
-    remembered: ScalingHistory,
+    history: ScalingHistory,
     answers: AdapterAnswers,
 ) -> tuple[Plan, ScalingHistory]:
-    """Return the plan, and what to remember for the next look.
+    """Return the plan, and the history for the next reconcile.
 
-    ``usage``: by node. ``answers``: to what ``adapter_queries`` named.
+    ``usage`` is keyed by node. ``answers`` holds the responses to ``adapter_queries``.
     """
     autoscaler = view.get(HorizontalPodAutoscaler, key.namespace, key.name)
     if autoscaler is None or autoscaler.metadata.deletion_timestamp is not None:
-        return NOTHING, remembered
+        return NOTHING, history
     target = _target(view, autoscaler)
     if isinstance(target, str):
         conditions = {
             ABLE: ("False", "FailedGetScale", f"the HPA controller was unable to get the target's scale: {target}")
         }
-        return _plan(autoscaler, None, None, conditions, (), now), remembered
-    return _look(view, autoscaler, target, now, usage, remembered, answers)
+        return _plan(autoscaler, None, None, conditions, (), now), history
+    return _reconcile(view, autoscaler, target, now, usage, history, answers)
 
 
 def adapter_queries(view: View) -> Iterator[AdapterQuery]:
-    """Yield what must be asked of adapters before the autoscalers are decided."""
+    """Yield the adapter queries that must be sent before reconciling the autoscalers."""
     for autoscaler in view.list(HorizontalPodAutoscaler):
         target = _target(view, autoscaler)
         if isinstance(target, str) or not target.spec.replicas:
@@ -82,42 +82,40 @@ def adapter_queries(view: View) -> Iterator[AdapterQuery]:
 
 
 def _target(view: View, autoscaler: HorizontalPodAutoscaler) -> Any:
-    """Return the workload, or why there is none."""
+    """Return the target workload, or an error message."""
     reference = autoscaler.spec.scale_target_ref
-    kind = _SCALED.get(reference.kind)
+    kind = _SCALABLE_KINDS.get(reference.kind)
     if kind is None or reference.api_version not in (None, "", kind.api_version):
-        return (
-            f"no matches for kind {reference.kind!r} in group {reference.api_version!r} that has a number of replicas"
-        )
+        return f"no matches for a scalable kind {reference.kind!r} in group {reference.api_version!r}"
     stored = view.stored(reference.kind, autoscaler.metadata.namespace, reference.name)
     return stored.obj if stored is not None else f'{kind.plural}.{kind.group or "v1"} "{reference.name}" not found'
 
 
-def _look(
+def _reconcile(
     view: View,
     autoscaler: HorizontalPodAutoscaler,
     target: Any,
     now: Moment,
     usage: Mapping[str, NodeUsage],
-    remembered: ScalingHistory,
+    history: ScalingHistory,
     answers: AdapterAnswers,
 ) -> tuple[Plan, ScalingHistory]:
     spec = autoscaler.spec
     current, min_replicas, max_replicas = target.spec.replicas or 0, spec.min_replicas or 1, spec.max_replicas
-    remembered = remembered.with_replicas(current, now.monotonic_seconds)
-    conditions: _Conditions = {ABLE: _GOT, LIMITED: _IN_RANGE}
+    history = history.with_replicas(current, now.monotonic_seconds)
+    conditions: _Conditions = {ABLE: _SUCCEEDED_GET_SCALE, LIMITED: _IN_RANGE}
     if current == 0:
         message = "scaling is disabled since the replica count of the target is zero"
-        conditions = {ABLE: _GOT, ACTIVE: ("False", "ScalingDisabled", message)}
-        return _plan(autoscaler, target, 0, conditions, (), now), remembered
+        conditions = {ABLE: _SUCCEEDED_GET_SCALE, ACTIVE: ("False", "ScalingDisabled", message)}
+        return _plan(autoscaler, target, 0, conditions, (), now), history
     if not min_replicas <= current <= max_replicas:
-        side, wanted = (
+        side, desired = (
             ("above Spec.MaxReplicas", max_replicas)
             if current > max_replicas
             else ("below Spec.MinReplicas", min_replicas)
         )
-        plan = _plan(autoscaler, target, wanted, conditions, (), now, f"Current number of replicas {side}")
-        return plan, remembered.with_replicas(wanted, now.monotonic_seconds)
+        plan = _plan(autoscaler, target, desired, conditions, (), now, f"Current number of replicas {side}")
+        return plan, history.with_replicas(desired, now.monotonic_seconds)
     up, down = scaling_rules(spec.behavior)
     pods = view.matching(Pod, autoscaler.metadata.namespace, selectors.of_workload(target.spec.selector))
     tolerance = Tolerance.of(up, down)
@@ -132,24 +130,22 @@ def _look(
     if failed and (best.replicas is None or best.replicas < current):
         kind, problem = failed[0]
         message = f"the HPA was unable to compute the replica count: {problem}"
-        conditions = {ABLE: _GOT, ACTIVE: ("False", f"FailedGet{kind}Metric", message)}
-        return _plan(autoscaler, target, current, conditions, proposals, now), remembered
-    paced = limit_scaling(
-        current, _replicas(best), min_replicas, max_replicas, up, down, remembered, now.monotonic_seconds
-    )
-    remembered = remembered.with_proposal(_replicas(best), now.monotonic_seconds)
-    conditions[ABLE] = ("True", *paced.able)
+        conditions = {ABLE: _SUCCEEDED_GET_SCALE, ACTIVE: ("False", f"FailedGet{kind}Metric", message)}
+        return _plan(autoscaler, target, current, conditions, proposals, now), history
+    step = limit_scaling(current, _replicas(best), min_replicas, max_replicas, up, down, history, now.monotonic_seconds)
+    history = history.with_proposal(_replicas(best), now.monotonic_seconds)
+    conditions[ABLE] = ("True", *step.able)
     conditions[ACTIVE] = (
         "True",
         "ValidMetricFound",
         f"the HPA was able to successfully calculate a replica count from {best.metric_name}",
     )
-    if paced.limited is not None:
-        conditions[LIMITED] = ("True", *paced.limited)
-    reason = f"{best.metric_name} above target" if paced.replicas > current else "All metrics below target"
-    plan = _plan(autoscaler, target, paced.replicas, conditions, proposals, now, reason)
-    # If that is not written after all, the next look sees the number go back, and the two changes cancel out.
-    return plan, remembered.with_replicas(paced.replicas, now.monotonic_seconds)
+    if step.limited is not None:
+        conditions[LIMITED] = ("True", *step.limited)
+    reason = f"{best.metric_name} above target" if step.replicas > current else "All metrics below target"
+    plan = _plan(autoscaler, target, step.replicas, conditions, proposals, now, reason)
+    # If the write fails, the next reconcile sees the old count again, and the two changes cancel out.
+    return plan, history.with_replicas(step.replicas, now.monotonic_seconds)
 
 
 def _replicas(measured: MetricProposal) -> int:
@@ -159,42 +155,42 @@ def _replicas(measured: MetricProposal) -> int:
 def _plan(
     autoscaler: HorizontalPodAutoscaler,
     target: Any,
-    wanted: int | None,
+    desired: int | None,
     conditions: _Conditions,
     proposals: Sequence[MetricProposal],
     now: Moment,
-    reason_of_change: str = "",
+    rescale_reason: str = "",
 ) -> Plan:
-    """Return the writes and events. ``wanted`` None: there is no workload."""
-    scales = target is not None and wanted is not None and wanted != (target.spec.replicas or 0)
-    notes: list[PlannedEvent] = []
+    """Return the writes and events. ``desired`` is None if the workload does not exist."""
+    scales = target is not None and desired is not None and desired != (target.spec.replicas or 0)
+    events: list[PlannedEvent] = []
     writes: list[Update | UpdateStatus] = []
     before = {each.type: each for each in autoscaler.status.conditions}
     for kind, (status, reason, message) in conditions.items():
         if kind != LIMITED and status == "False" and (kind not in before or before[kind].message != message):
-            notes.append(PlannedEvent(autoscaler, "Warning", reason, message))
+            events.append(PlannedEvent(autoscaler, "Warning", reason, message))
     if scales:
         conditions = {
             **conditions,
-            ABLE: ("True", "SucceededRescale", f"the HPA controller was able to update the target scale to {wanted}"),
+            ABLE: ("True", "SucceededRescale", f"the HPA controller was able to update the target scale to {desired}"),
         }
-        notes.append(
-            PlannedEvent(autoscaler, "Normal", "SuccessfulRescale", f"New size: {wanted}; reason: {reason_of_change}")
+        events.append(
+            PlannedEvent(autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {rescale_reason}")
         )
-        scaled = msgspec.structs.replace(target, spec=msgspec.structs.replace(target.spec, replicas=wanted))
+        scaled = msgspec.structs.replace(target, spec=msgspec.structs.replace(target.spec, replicas=desired))
         writes.append(Update(scaled, subresource="scale"))
-    status_now = msgspec.structs.replace(
+    new_status = msgspec.structs.replace(
         autoscaler.status,
-        conditions=tuple(_condition(autoscaler, kind, *words, now) for kind, words in conditions.items()),
+        conditions=tuple(_condition(autoscaler, kind, *fields, now) for kind, fields in conditions.items()),
         current_metrics=tuple(each.status for each in proposals if each.status is not None),
         current_replicas=(target.status.replicas or 0) if target is not None else autoscaler.status.current_replicas,
-        desired_replicas=wanted if wanted is not None else autoscaler.status.desired_replicas,
+        desired_replicas=desired if desired is not None else autoscaler.status.desired_replicas,
         last_scale_time=to_seconds(now.wall) if scales else autoscaler.status.last_scale_time,
         observed_generation=autoscaler.metadata.generation,
     )
-    if status_now != autoscaler.status:
-        writes.append(UpdateStatus(msgspec.structs.replace(autoscaler, status=status_now)))
-    return Plan(tuple(writes), tuple(notes))
+    if new_status != autoscaler.status:
+        writes.append(UpdateStatus(msgspec.structs.replace(autoscaler, status=new_status)))
+    return Plan(tuple(writes), tuple(events))
 
 
 def _condition(
@@ -210,10 +206,10 @@ def _condition(
 
 
 class ScalingHistory(msgspec.Struct, frozen=True):
-    """Remembers one autoscaler's past, with monotonic seconds.
+    """The recent history of one autoscaler. Times are monotonic seconds.
 
-    ``replicas``: asked for at the last look. ``proposals``: what the metrics asked for. ``changes``: by how much the
-    number changed, whoever changed it.
+    ``replicas``: the desired count at the last reconcile. ``proposals``: the metrics' recommendations. ``changes``:
+    every change of the count, including those made by other clients.
     """
 
     replicas: int | None = None
@@ -221,9 +217,9 @@ class ScalingHistory(msgspec.Struct, frozen=True):
     changes: tuple[tuple[float, int], ...] = ()
 
     def with_replicas(self, replicas: int, now: float) -> ScalingHistory:
-        """Record the number that the workload asks for.
+        """Record the workload's desired replica count.
 
-        The first one counts as a proposal: a new leader takes nothing away.
+        The first count is also recorded as a recommendation, so a new leader does not scale down immediately.
         """
         if self.replicas is None:
             return ScalingHistory(replicas, ((now, replicas),))
@@ -236,14 +232,14 @@ class ScalingHistory(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, proposals=(*_recent(self.proposals, now), (now, replicas)))
 
 
-def _recent(what: tuple[tuple[float, int], ...], now: float) -> tuple[tuple[float, int], ...]:
-    return tuple(each for each in what if each[0] > now - _KEPT_SECONDS)
+def _recent(entries: tuple[tuple[float, int], ...], now: float) -> tuple[tuple[float, int], ...]:
+    return tuple(each for each in entries if each[0] > now - _HISTORY_SECONDS)
 
 
 class ScalingStep(msgspec.Struct, frozen=True):
-    """Holds the limited number of replicas.
+    """The replica count after limits.
 
-    ``able``, ``limited``: reason and message of the conditions AbleToScale and ScalingLimited.
+    ``able`` and ``limited``: the reason and message of the AbleToScale and ScalingLimited conditions.
     """
 
     replicas: int
@@ -258,13 +254,13 @@ def limit_scaling(
     max_replicas: int,
     up: HPAScalingRules,
     down: HPAScalingRules,
-    remembered: ScalingHistory,
+    history: ScalingHistory,
     now: float,
 ) -> ScalingStep:
-    """Limit a proposal. ``up``, ``down``: complete rules (``autoscaling_rules.scaling_rules``)."""
-    steady = _stabilized(current, proposal, up, down, remembered, now)
+    """Limit a proposal. ``up`` and ``down`` are rules with defaults applied (``autoscaling_rules.scaling_rules``)."""
+    stabilized = _stabilized(current, proposal, up, down, history, now)
     able = _READY
-    if steady != proposal:
+    if stabilized != proposal:
         able = (
             ("ScaleUpStabilized", "recent recommendations were lower than current one, applying the lowest recent one")
             if proposal >= current
@@ -273,49 +269,48 @@ def limit_scaling(
                 "recent recommendations were higher than current one, applying the highest recent one",
             )
         )
-    if steady > current:
-        bound = max(current, _furthest(current, up, remembered, now, 1))
-        if steady > min(bound, max_replicas):
+    if stabilized > current:
+        bound = max(current, _policy_limit(current, up, history, now, 1))
+        if stabilized > min(bound, max_replicas):
             limited = (
                 ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate")
                 if bound < max_replicas
                 else ("TooManyReplicas", "the desired replica count is more than the maximum replica count")
             )
             return ScalingStep(min(bound, max_replicas), able, limited)
-    elif steady < current:
-        bound = min(current, _furthest(current, down, remembered, now, -1))
-        if steady < max(bound, min_replicas):
+    elif stabilized < current:
+        bound = min(current, _policy_limit(current, down, history, now, -1))
+        if stabilized < max(bound, min_replicas):
             limited = (
                 ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate")
                 if bound > min_replicas
                 else ("TooFewReplicas", "the desired replica count is less than the minimum replica count")
             )
             return ScalingStep(max(bound, min_replicas), able, limited)
-    return ScalingStep(steady, able, None)
+    return ScalingStep(stabilized, able, None)
 
 
 def _stabilized(
-    current: int, proposal: int, up: HPAScalingRules, down: HPAScalingRules, remembered: ScalingHistory, now: float
+    current: int, proposal: int, up: HPAScalingRules, down: HPAScalingRules, history: ScalingHistory, now: float
 ) -> int:
-    lowest = min([proposal, *(count for at, count in remembered.proposals if at > now - _window(up))])
-    highest = max([proposal, *(count for at, count in remembered.proposals if at > now - _window(down))])
+    lowest = min([proposal, *(count for at, count in history.proposals if at > now - _window(up))])
+    highest = max([proposal, *(count for at, count in history.proposals if at > now - _window(down))])
     return min(max(current, lowest), highest)
 
 
-def _furthest(current: int, rules: HPAScalingRules, remembered: ScalingHistory, now: float, sign: int) -> int:
-    """Return where the policies let the number go in one direction, counted from what it was when their period
-    began."""
+def _policy_limit(current: int, rules: HPAScalingRules, history: ScalingHistory, now: float, sign: int) -> int:
+    """Return the policies' limit in one direction, relative to the replica count at the start of each period."""
     if rules.select_policy == "Disabled":
         return current
     reached = []
     for policy in rules.policies:
-        began = current - sum(change for at, change in remembered.changes if at > now - policy.period_seconds)
+        period_start = current - sum(change for at, change in history.changes if at > now - policy.period_seconds)
         if policy.type == "Pods":
-            reached.append(began + sign * policy.value)
+            reached.append(period_start + sign * policy.value)
         elif sign > 0:
-            reached.append(-(-began * (100 + policy.value) // 100))  # rounded up
+            reached.append(-(-period_start * (100 + policy.value) // 100))  # rounded up
         else:
-            reached.append(began * (100 - policy.value) // 100)
+            reached.append(period_start * (100 - policy.value) // 100)
     most_change = max if (rules.select_policy != "Min") == (sign > 0) else min
     return max(0, most_change(reached))
 

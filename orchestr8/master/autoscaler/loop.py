@@ -1,8 +1,8 @@
-"""Look at every HorizontalPodAutoscaler a few times a minute while this master leads, and carry out what was decided.
+"""Reconcile every HorizontalPodAutoscaler periodically while this master is the leader.
 
-The usage is what the nodes reported in the last minute; custom and external metrics are asked of their adapters at each
-look. What is remembered between looks lives as long as this term of leadership: a new leader begins with the number
-that it finds, and takes nothing away before it has watched long enough.
+Resource usage comes from the nodes' reports of the last minute. Custom and external metrics are fetched from their
+adapters on every pass. The scaling history lasts for one leadership term, so a new leader starts from the current
+replica count and does not scale down until a stabilization window has passed.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from orchestr8.pki.bearer_tokens import account_groups, account_user
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 
-LOOK_SECONDS = 15.0  # as in Kubernetes; nodes tell their usage every ten
+SYNC_PERIOD_SECONDS = 15.0  # as in Kubernetes; nodes report usage every ten seconds
 _KIND = "HorizontalPodAutoscaler"
 _COMPONENT = "horizontal-pod-autoscaler"
-_ASK_SECONDS = 10.0
-# Adapters know Kubernetes' autoscaler by this account, and their charts bind roles to it.
+_QUERY_TIMEOUT_SECONDS = 10.0
+# The account of Kubernetes' autoscaler, to which the adapters' charts bind their roles.
 _IDENTITY = Identity(account_user("kube-system", _COMPONENT), (*account_groups("kube-system"), "system:authenticated"))
 
-# (name of the APIService, path with query, as whom) to the body of the answer. Raises Orchestr8Error.
+# Takes (APIService name, path with query, identity) and returns the response body. Raises Orchestr8Error.
 GetFromAdapter = Callable[[str, str, Identity], Awaitable[bytes]]
 
 _log = structlog.get_logger("orchestr8.autoscaler")
@@ -48,48 +48,50 @@ async def run_autoscaler(
     usage: Callable[[], Awaitable[Mapping[str, NodeUsage]]],
     get: GetFromAdapter,
 ) -> None:
-    """Scale during one term of leadership, until cancelled. ``usage``: returns that of each node."""
-    remembered: dict[str, ScalingHistory] = {}  # by the autoscaler's uid
+    """Run for one leadership term, until cancelled. ``usage`` returns the usage of each node."""
+    histories: dict[str, ScalingHistory] = {}  # by the autoscaler's uid
     while True:
-        await trio.sleep(LOOK_SECONDS)
+        await trio.sleep(SYNC_PERIOD_SECONDS)
         if not store.view().stored_list(_KIND):
             continue
-        answers = await _ask_adapters(get, adapter_queries(store.view()))
-        uses = await usage()
-        known, remembered = remembered, {}
+        answers = await _query_adapters(get, adapter_queries(store.view()))
+        node_usage = await usage()
+        previous, histories = histories, {}
         for stored in store.view().stored_list(_KIND):
             uid, now = stored.obj.metadata.uid, Moment(clock.now(), clock.monotonic_seconds())
-            history = known.get(uid, ScalingHistory())
-            plan, remembered[uid] = decide(store.view(), stored.key, now, uses, history, answers)
-            await _carry_out(leadership, store, stored.key, plan, now, names)
+            history = previous.get(uid, ScalingHistory())
+            plan, histories[uid] = decide(store.view(), stored.key, now, node_usage, history, answers)
+            await _execute(leadership, store, stored.key, plan, now, names)
 
 
-async def _ask_adapters(get: GetFromAdapter, queries: Iterable[AdapterQuery]) -> AdapterAnswers:
-    """Ask side by side, for a bounded time in all: a silent adapter must not keep other workloads from scaling."""
-    answers: dict[AdapterQuery, bytes | str] = dict.fromkeys(queries, f"no answer within {_ASK_SECONDS:g} s")
+async def _query_adapters(get: GetFromAdapter, queries: Iterable[AdapterQuery]) -> AdapterAnswers:
+    """Query the adapters concurrently under one timeout, so that a hung adapter cannot block other workloads."""
+    answers: dict[AdapterQuery, bytes | str] = dict.fromkeys(
+        queries, f"no response within {_QUERY_TIMEOUT_SECONDS:g} s"
+    )
 
-    async def ask(query: AdapterQuery) -> None:
+    async def fetch(query: AdapterQuery) -> None:
         try:
             answers[query] = await get(query.api_service, query.path, _IDENTITY)
         except Orchestr8Error as error:
             answers[query] = error.message
 
-    with trio.move_on_after(_ASK_SECONDS):
+    with trio.move_on_after(_QUERY_TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
             for query in answers:
-                nursery.start_soon(ask, query)
+                nursery.start_soon(fetch, query)
     return answers
 
 
-async def _carry_out(
+async def _execute(
     leadership: TransactionProposer, store: StateReader, key: Key, plan: Plan, now: Moment, names: NameGenerator
 ) -> None:
-    """Propose the plan; what does not go through is decided anew at the next look."""
+    """Propose the plan. If that fails, the next pass recomputes it."""
     try:
         for txn in transactions(store.view(), key, plan, now.wall, names):
             await leadership.propose(txn)
-        events_txn = record_events(store.view(), [(_COMPONENT, note) for note in plan.events], now.wall, names)
+        events_txn = record_events(store.view(), [(_COMPONENT, event) for event in plan.events], now.wall, names)
         if events_txn.writes:
             await leadership.propose(events_txn)
     except Orchestr8Error as error:
-        _log.debug("autoscaler overtaken", key="/".join(key), code=error.code)
+        _log.debug("autoscaler plan not committed", key="/".join(key), code=error.code)

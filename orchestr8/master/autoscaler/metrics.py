@@ -1,8 +1,7 @@
-"""Compute how many replicas one metric asks for, given what the pods use. Pure.
+"""Compute the replica count for one metric from the pods' usage. Pure.
 
-The ratio of actual to wanted usage is the ratio of needed to existing replicas. Pods without a value count against the
-change that the others ask for: as busy when it would be fewer replicas, as idle when it would be more. So a change is
-never based on unknown values.
+The replica count scales with the ratio of actual to target usage. Pods without a value dampen the change: they count as
+busy for a scale-down and as idle for a scale-up. A change is therefore never based on unknown values.
 
 Source: Kubernetes, "Horizontal Pod Autoscaling" (algorithm details).
 """
@@ -31,15 +30,15 @@ from orchestr8.api.workloads.autoscaling import (
 from orchestr8.master.nodes.usage import NodeUsage
 
 DEFAULT_TOLERANCE = Fraction(1, 10)
-_CPU_SETTLES_SECONDS = 300  # a pod that has just started uses CPU for other things than its work
-_FIRST_READY_SECONDS = 30  # not ready since before this: it never was
+_CPU_INITIALIZATION_SECONDS = 300  # CPU usage during startup is not representative
+_INITIAL_READINESS_SECONDS = 30  # a pod whose Ready condition last changed within this time of starting was never ready
 _NANO = 10**9
 
 
 class MetricProposal(msgspec.Struct, frozen=True):
-    """Holds the proposal of one metric.
+    """The replica count that one metric proposes.
 
-    ``replicas``: None when it cannot be computed, for ``problem``. ``metric_name``: names the metric in events.
+    ``replicas`` is None if it cannot be computed, and ``problem`` says why. ``metric_name`` is used in events.
     """
 
     replicas: int | None = None
@@ -49,7 +48,7 @@ class MetricProposal(msgspec.Struct, frozen=True):
 
 
 class Tolerance(msgspec.Struct, frozen=True):
-    """Says how far a ratio may be off without any change."""
+    """How far the usage ratio can deviate from 1 without scaling."""
 
     up: Fraction = DEFAULT_TOLERANCE
     down: Fraction = DEFAULT_TOLERANCE
@@ -63,7 +62,7 @@ class Tolerance(msgspec.Struct, frozen=True):
 
 
 class _Sample(msgspec.Struct, frozen=True):
-    """Holds what a pod used over ``window_seconds`` until ``at``: cores or bytes."""
+    """A pod's usage, in cores or bytes, over the ``window_seconds`` that end at ``at``."""
 
     amount: Fraction
     at: datetime
@@ -78,75 +77,75 @@ def propose_replicas(
     tolerance: Tolerance,
     now: datetime,
 ) -> MetricProposal:
-    """Compute the proposal of a metric of CPU or memory.
+    """Compute the proposal for a CPU or memory metric.
 
-    ``pods``: those of the workload. ``current``: how many it asks for. ``usage``: by node.
+    ``pods``: the workload's pods. ``current``: its desired replica count. ``usage`` is keyed by node.
     """
     source, container = metric.resource or metric.container_resource, ""
-    assert source is not None  # other metrics are adapters'
+    assert source is not None  # adapters.py handles the other metric types
     if source.name not in ("cpu", "memory"):
-        return MetricProposal(problem=f"no metrics known of {source.name}: nodes measure cpu and memory")
+        return MetricProposal(problem=f"no metrics available for {source.name}: nodes measure only cpu and memory")
     if metric.container_resource is not None:
         container = metric.container_resource.container
     live = [pod for pod in pods if pod.metadata.deletion_timestamp is None and pod.status.phase != "Failed"]
-    wanted: dict[str, Fraction] = {}
+    requests: dict[str, Fraction] = {}
     if source.target.average_utilization is not None:
         for pod in live:
             requested = _requested(pod, source.name, container)
             if isinstance(requested, str):
                 return MetricProposal(problem=f"failed to get {source.name} utilization: {requested}")
-            wanted[pod.metadata.uid] = requested
+            requests[pod.metadata.uid] = requested
     samples = _samples(usage, source.name, container)
-    steady, unready, silent = _sorted_out(live, samples, source.name, now)
+    steady, unready, missing = _group_pods(live, samples, source.name, now)
     if not steady:
-        return MetricProposal(problem=f"no metrics known of {source.name} for any ready pod")
-    goals, busiest = _goals(live, source.target, wanted)
+        return MetricProposal(problem=f"no {source.name} metrics available for any ready pod")
+    goals, busiest = _goals(live, source.target, requests)
     known = {uid: samples[uid].amount for uid in steady}
-    replicas = replicas_for_pods(known, unready, silent, goals, busiest, current, tolerance)
-    value = _value(known, wanted, source.name)
+    replicas = replicas_for_pods(known, unready, missing, goals, busiest, current, tolerance)
+    value = _value(known, requests, source.name)
     if metric.container_resource is not None:
         current_value = ContainerResourceMetricStatus(name=source.name, container=container, current=value)
         status = MetricStatus(type=metric.type, container_resource=current_value)
     else:
         status = MetricStatus(type=metric.type, resource=ResourceMetricStatus(name=source.name, current=value))
-    what = f"{source.name} {'container ' if container else ''}resource {_in_words(source.target)}"
-    return MetricProposal(replicas, status, what)
+    description = f"{source.name} {'container ' if container else ''}resource {_describe_target(source.target)}"
+    return MetricProposal(replicas, status, description)
 
 
 def replicas_for_pods(
     known: Mapping[str, Fraction],
     unready: Sequence[str],
-    silent: Sequence[str],
+    missing: Sequence[str],
     goals: Mapping[str, Fraction],
     busiest: Mapping[str, Fraction],
     current: int,
     tolerance: Tolerance,
 ) -> int:
-    """Return how many pods bring the ``known`` values to their ``goals``; the others count against the change."""
+    """Return the replica count that brings the ``known`` values to their ``goals``. Other pods dampen the change."""
     ratio = _ratio(known, goals)
     counted = dict(known)
     if ratio > 1:
-        counted |= dict.fromkeys((*unready, *silent), Fraction(0))
+        counted |= dict.fromkeys((*unready, *missing), Fraction(0))
     elif ratio < 1:
-        counted |= {uid: busiest[uid] for uid in silent}
+        counted |= {uid: busiest[uid] for uid in missing}
     if len(counted) == len(known):
         return current if tolerance.covers(ratio) else math.ceil(ratio * len(known))
-    careful = _ratio(counted, goals)
-    if tolerance.covers(careful) or (careful > 1) != (ratio > 1):
+    adjusted_ratio = _ratio(counted, goals)
+    if tolerance.covers(adjusted_ratio) or (adjusted_ratio > 1) != (ratio > 1):
         return current
-    replicas = math.ceil(careful * len(counted))
-    return replicas if (replicas > current) == (careful > 1) else current
+    replicas = math.ceil(adjusted_ratio * len(counted))
+    return replicas if (replicas > current) == (adjusted_ratio > 1) else current
 
 
 def _ratio(amounts: Mapping[str, Fraction], goals: Mapping[str, Fraction]) -> Fraction:
-    wanted = sum(goals[uid] for uid in amounts)
-    return sum(amounts.values(), Fraction(0)) / wanted if wanted else Fraction(1)
+    total_goal = sum(goals[uid] for uid in amounts)
+    return sum(amounts.values(), Fraction(0)) / total_goal if total_goal else Fraction(1)
 
 
 def _goals(
     pods: Sequence[Pod], target: MetricTarget, requested: Mapping[str, Fraction]
 ) -> tuple[dict[str, Fraction], dict[str, Fraction]]:
-    """Return for each pod what it should use, and what one without a value may be using."""
+    """Return each pod's target usage, and the usage to assume on scale-down if it has no value."""
     if target.average_utilization is not None:
         share = Fraction(target.average_utilization, 100)
         goals = {uid: amount * share for uid, amount in requested.items()}
@@ -155,25 +154,25 @@ def _goals(
     return goals, goals
 
 
-def _sorted_out(
+def _group_pods(
     pods: Sequence[Pod], samples: Mapping[str, _Sample], resource: str, now: datetime
 ) -> tuple[list[str], list[str], list[str]]:
-    """Return the uids of the pods that count, that are not ready to count, and that have no value."""
+    """Return the uids of the ready pods, the unready pods, and the pods without metrics."""
     steady: list[str] = []
     unready: list[str] = []
-    silent: list[str] = []
+    missing: list[str] = []
     for pod in pods:
         uid = pod.metadata.uid
         sample = samples.get(uid)
         if pod.status.phase in (None, "Pending"):
             unready.append(uid)
         elif sample is None:
-            silent.append(uid)
+            missing.append(uid)
         elif resource == "cpu" and not _has_settled(pod, sample, now):
             unready.append(uid)
         else:
             steady.append(uid)
-    return steady, unready, silent
+    return steady, unready, missing
 
 
 def _has_settled(pod: Pod, sample: _Sample, now: datetime) -> bool:
@@ -181,13 +180,13 @@ def _has_settled(pod: Pod, sample: _Sample, now: datetime) -> bool:
     if ready is None or started is None:
         return False
     since = ready.last_transition_time or started
-    if now < started + timedelta(seconds=_CPU_SETTLES_SECONDS):
+    if now < started + timedelta(seconds=_CPU_INITIALIZATION_SECONDS):
         return ready.status == "True" and sample.at >= since + timedelta(seconds=sample.window_seconds)
-    return ready.status == "True" or since > started + timedelta(seconds=_FIRST_READY_SECONDS)
+    return ready.status == "True" or since > started + timedelta(seconds=_INITIAL_READINESS_SECONDS)
 
 
 def _samples(usage: Mapping[str, NodeUsage], resource: str, container: str) -> dict[str, _Sample]:
-    """Return the samples by the pods' uids. ``container`` "": of whole pods."""
+    """Return the samples by pod uid, for one ``container`` or, if that is "", for the whole pod."""
     samples: dict[str, _Sample] = {}
     for node in usage.values():
         for pod in node.pods:
@@ -200,10 +199,10 @@ def _samples(usage: Mapping[str, NodeUsage], resource: str, container: str) -> d
 
 
 def _requested(pod: Pod, resource: str, container: str) -> Fraction | str:
-    """Return what the pod, or one container of it, requests, or why that is not known."""
+    """Return the request of the pod or of one container, or an error message."""
     counted = [each for each in pod.spec.lasting_containers if container in ("", each.name)]
     if not counted:
-        return f"container {container} is not in pod {pod.metadata.name}"
+        return f"container {container} not found in pod {pod.metadata.name}"
     total = Fraction(0)
     for each in counted:
         requests = each.resources.requests if each.resources is not None else {}
@@ -223,5 +222,5 @@ def _value(known: Mapping[str, Fraction], requested: Mapping[str, Fraction], res
     )
 
 
-def _in_words(target: MetricTarget) -> str:
+def _describe_target(target: MetricTarget) -> str:
     return "utilization (percentage of request)" if target.average_utilization is not None else "average value"

@@ -1,9 +1,9 @@
-"""Bring the cluster to what its objects ask for: one controller for each question about it.
+"""Controllers, which reconcile the cluster's actual state with the desired state in its objects.
 
-A controller is three pure functions. ``decide`` reads the whole state that matters for one key and returns a Plan; it
-has no memory, so a change that was missed costs time, never correctness. ``affected`` turns a change into keys, and
-``all_keys`` lists all of them for the first and the periodic full pass. registry.py lists the controllers; loop.py does
-what their plans say.
+A controller is three pure functions. ``decide`` reads all the state relevant to one key and returns a Plan. It keeps no
+state, so a missed change can delay the result but cannot make it wrong. ``affected`` maps a change to keys, and
+``all_keys`` lists every key for the initial sync and the periodic resync. registry.py lists the controllers, and
+loop.py executes their plans.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from orchestr8.store.view import Change, View
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """Holds the time of one decision.
+    """The time at which a reconcile runs.
 
-    ``wall``: aware UTC, for timestamps in objects. ``monotonic_seconds``: for what must not follow a clock step.
+    ``wall`` is timezone-aware UTC, for timestamps in objects. ``monotonic_seconds`` is unaffected by clock steps.
     """
 
     wall: datetime
@@ -29,11 +29,11 @@ class Moment(msgspec.Struct, frozen=True):
 
 
 class Controller(msgspec.Struct, frozen=True):
-    """Names the functions of one controller and the changes that it follows.
+    """The functions of one controller and the kinds that it watches.
 
-    ``kinds``: whose changes it follows, None for all. ``pause_seconds``: between two looks at one key, so that a burst
-    of changes is answered by few writes; the first look is never delayed. ``subjects``: the kinds of its keys, if it
-    does nothing about a key without an object; in a cluster that has none of them, no change concerns it.
+    ``kinds``: the watched kinds, or None for all. ``pause_seconds``: the minimum interval between reconciles of one
+    key, which batches a burst of changes into few writes; the first reconcile is never delayed. ``subjects``: the kinds
+    of its keys, if it ignores keys without an object. It is skipped while the cluster has no objects of these kinds.
     """
 
     name: str

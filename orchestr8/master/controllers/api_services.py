@@ -1,7 +1,7 @@
-"""Keep an APIService for each group and version that the cluster serves itself, and say that it is available. Pure.
+"""Maintain an available APIService for each group and version that the cluster serves itself. Pure.
 
-metrics.k8s.io has none although it is served: the name stays free for metrics-server, whose chart would refuse to take
-it over. Whether a server behind a Service is available is found out by apiserver/aggregation/availability.py.
+metrics.k8s.io is served but has no APIService, because the metrics-server chart refuses to adopt an existing one.
+apiserver/aggregation/availability.py checks the availability of servers behind a Service.
 Source: Kubernetes, "Kubernetes API Aggregation Layer".
 """
 
@@ -32,10 +32,10 @@ _LOCAL = ("True", "Local", "Local APIServices are always available")
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan all of them at once; ``key`` is always the same."""
+    """Reconcile all APIServices at once; ``key`` is constant."""
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
         return Plan(wake_at=wake_at)
-    missing = {each.metadata.name: each for each in _served_here(view)}
+    missing = {each.metadata.name: each for each in _local_api_services(view)}
     writes: list[Write] = []
     for stored in view.list(APIService):
         wanted = missing.pop(stored.metadata.name, None)
@@ -61,7 +61,7 @@ def group_version(api_service: APIService) -> tuple[str, str]:
 
 
 def with_availability(api_service: APIService, status: str, reason: str, message: str, now: datetime) -> APIService:
-    """Return the APIService with this as its condition Available."""
+    """Return the APIService with its Available condition set."""
     since = transition_time(find_condition(api_service, AVAILABLE), status, to_seconds(now))
     condition = APIServiceCondition(
         type=AVAILABLE, status=status, reason=reason, message=message, last_transition_time=since
@@ -70,16 +70,18 @@ def with_availability(api_service: APIService, status: str, reason: str, message
     return change(api_service, status=APIServiceStatus(conditions=conditions))
 
 
-def _served_here(view: View) -> Iterator[APIService]:
+def _local_api_services(view: View) -> Iterator[APIService]:
     for definition in view.list(CustomResourceDefinition):
         if has_condition(definition, "Established"):
             served = (version.name for version in definition.spec.versions if version.served)
-            yield from (_local(definition.spec.group, version, "true", 1_000, 100) for version in served)
+            yield from (_local_api_service(definition.spec.group, version, "true", 1_000, 100) for version in served)
     for group, version in sorted(BUILT_IN):
-        yield _local(group, version, "onstart", 17_000 if group else 18_000, 15)
+        yield _local_api_service(group, version, "onstart", 17_000 if group else 18_000, 15)
 
 
-def _local(group: str, version: str, managed: str, group_priority: int, version_priority: int) -> APIService:
+def _local_api_service(
+    group: str, version: str, managed: str, group_priority: int, version_priority: int
+) -> APIService:
     spec = APIServiceSpec(
         group=group or None, version=version, group_priority_minimum=group_priority, version_priority=version_priority
     )

@@ -1,6 +1,6 @@
-"""Create what every cluster has from its first moment, and keep it there. Pure.
+"""Create the objects that every cluster starts with, and re-create them if they are deleted. Pure.
 
-Each class is one controller: registry.py lists them.
+Each class is one controller, listed in registry.py.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _LOCAL_CLASS = Key("StorageClass", "", storage.LOCAL_CLASS)
 
 
 class InitialObjects:
-    """Creates the well-known namespaces with a default ServiceAccount in each, and the system's PriorityClasses.
+    """Controller for the initial namespaces, each namespace's default ServiceAccount and the system PriorityClasses.
 
     Source: Kubernetes, "Namespaces" (initial namespaces) and "Service Accounts".
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan all of them at once; ``key`` is always the same."""
+        """Reconcile all of these objects at once; ``key`` is constant."""
         writes: list[Write] = []
         for name in NAMESPACES:
             if view.get(Namespace, "", name) is None:
@@ -46,7 +46,7 @@ class InitialObjects:
             name = namespace.metadata.name
             if namespace.metadata.deletion_timestamp is None and view.get(ServiceAccount, name, "default") is None:
                 writes.append(Create(ServiceAccount(metadata=ObjectMeta(name="default", namespace=name))))
-        if (wake_at := new_kinds_at(view, now.wall)) is not None:  # older masters could not read PriorityClasses
+        if (wake_at := new_kinds_at(view, now.wall)) is not None:  # older masters cannot decode PriorityClasses
             return Plan(tuple(writes), wake_at=wake_at)
         missing = [each for each in SYSTEM_CLASSES if view.get(PriorityClass, "", each.metadata.name) is None]
         return Plan((*writes, *(Create(each) for each in missing)))
@@ -62,14 +62,14 @@ class InitialObjects:
 
 
 class RootCertificate:
-    """Publishes the cluster's CA certificates in every namespace, as the ConfigMap by which pods verify the API.
+    """Controller that publishes the cluster's CA certificates in every namespace, so that pods can verify the API.
 
     Source: Kubernetes, "Projected Volumes" and "Managing Service Accounts" (kube-root-ca.crt).
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
-        """Plan the ConfigMap of one namespace."""
+        """Reconcile the ConfigMap of one namespace."""
         namespace = view.get(Namespace, "", key.name)
         if trust is None or namespace is None or namespace.metadata.deletion_timestamp is not None:
             return NOTHING
@@ -94,15 +94,15 @@ class RootCertificate:
 
 
 class LocalStorageClass:
-    """Creates the StorageClass ``local``: folders on the nodes' own disks, at first the default class.
+    """Controller for the StorageClass ``local``, which provisions directories on the nodes' own disks.
 
-    An operator who wants another default removes the annotation from it; the class itself always exists. Volumes are
-    made when the first pod of a claim is scheduled, because a folder is of use on one node only.
+    The class always exists and starts as the default. To choose another default, remove its annotation. A volume is
+    provisioned when the claim's first pod is scheduled, because a directory is usable on only one node.
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan the class; ``key`` is always the same."""
+        """Reconcile the StorageClass; ``key`` is constant."""
         if view.get(StorageClass, "", storage.LOCAL_CLASS) is not None:
             return NOTHING
         if (wake_at := new_kinds_at(view, now.wall)) is not None:

@@ -1,7 +1,7 @@
 """Restore the default roles and bindings, and compute aggregated roles.
 
-A missing default is created; one that lacks rules, subjects or labels gets them back, and keeps whatever else it was
-given. The annotation ``rbac.authorization.kubernetes.io/autoupdate: "false"`` leaves it to its owner.
+A missing default is created. Missing rules, subjects and labels are restored, and additions are kept. The annotation
+``rbac.authorization.kubernetes.io/autoupdate: "false"`` disables this for one object.
 
 Source: Kubernetes, "Using RBAC Authorization" (auto-reconciliation, aggregated ClusterRoles).
 """
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one ClusterRole or ClusterRoleBinding."""
+    """Reconcile one ClusterRole or ClusterRoleBinding."""
     default = ROLES.get(key.name) if key.kind == "ClusterRole" else BINDINGS.get(key.name)
     stored = view.stored(*key)
     if stored is None:
@@ -35,48 +35,50 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
             return NOTHING
         wake_at = new_kinds_at(view, now.wall)
         return Plan((Create(default),)) if wake_at is None else Plan(wake_at=wake_at)
-    wanted: Any = stored.obj
-    if default is not None and wanted.metadata.annotations.get(AUTOUPDATE) != "false":
-        wanted = _whole_role(wanted, default) if isinstance(default, ClusterRole) else _whole_binding(wanted, default)
+    desired: Any = stored.obj
+    if default is not None and desired.metadata.annotations.get(AUTOUPDATE) != "false":
+        desired = (
+            _restore_role(desired, default) if isinstance(default, ClusterRole) else _restore_binding(desired, default)
+        )
     if key.kind == "ClusterRole":
-        wanted = aggregated(wanted, cluster_roles(view))
-    return Plan((Update(wanted),)) if wanted != stored.obj else NOTHING
+        desired = aggregated(desired, cluster_roles(view))
+    return Plan((Update(desired),)) if desired != stored.obj else NOTHING
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
     if change.key.kind == "ClusterRole":
         yield change.key
-        yield from _sums(view)
+        yield from _aggregated_role_keys(view)
     elif change.key.name in BINDINGS:
         yield change.key
 
 
 def all_keys(view: View) -> Iterable[Key]:
-    return {*map(key_of, ROLES.values()), *map(key_of, BINDINGS.values()), *_sums(view)}
+    return {*map(key_of, ROLES.values()), *map(key_of, BINDINGS.values()), *_aggregated_role_keys(view)}
 
 
-def _sums(view: View) -> Iterator[Key]:
+def _aggregated_role_keys(view: View) -> Iterator[Key]:
     return (key_of(role) for role in view.list(ClusterRole) if role.aggregation_rule is not None)
 
 
-def _whole_role(role: ClusterRole, default: ClusterRole) -> ClusterRole:
-    role = _labelled(role, default)
+def _restore_role(role: ClusterRole, default: ClusterRole) -> ClusterRole:
+    role = _with_default_labels(role, default)
     if default.aggregation_rule is None:
-        return change(role, rules=_with(role.rules, default.rules))
-    chosen = role.aggregation_rule.cluster_role_selectors if role.aggregation_rule is not None else ()
-    chosen = _with(chosen, default.aggregation_rule.cluster_role_selectors)
-    return change(role, aggregation_rule=AggregationRule(cluster_role_selectors=chosen))
+        return change(role, rules=_append_missing(role.rules, default.rules))
+    role_selectors = role.aggregation_rule.cluster_role_selectors if role.aggregation_rule is not None else ()
+    role_selectors = _append_missing(role_selectors, default.aggregation_rule.cluster_role_selectors)
+    return change(role, aggregation_rule=AggregationRule(cluster_role_selectors=role_selectors))
 
 
-def _whole_binding(binding: ClusterRoleBinding, default: ClusterRoleBinding) -> ClusterRoleBinding:
-    if binding.role_ref != default.role_ref:  # made anew by somebody, to give another role
+def _restore_binding(binding: ClusterRoleBinding, default: ClusterRoleBinding) -> ClusterRoleBinding:
+    if binding.role_ref != default.role_ref:  # a user re-created the binding to grant another role
         return binding
-    return change(_labelled(binding, default), subjects=_with(binding.subjects, default.subjects))
+    return change(_with_default_labels(binding, default), subjects=_append_missing(binding.subjects, default.subjects))
 
 
-def _labelled(obj: K, default: K) -> K:
+def _with_default_labels(obj: K, default: K) -> K:
     return with_metadata(obj, labels={**default.metadata.labels, **obj.metadata.labels})
 
 
-def _with(there: tuple[T, ...], wanted: tuple[T, ...]) -> tuple[T, ...]:
-    return (*there, *(each for each in wanted if each not in there))
+def _append_missing(existing: tuple[T, ...], desired: tuple[T, ...]) -> tuple[T, ...]:
+    return (*existing, *(each for each in desired if each not in existing))

@@ -1,8 +1,8 @@
 """Create and delete the Jobs of a CronJob. Pure.
 
-A run is due for a minute of the schedule. Its Job is named after that minute and created in the transaction that
-records the time in the status, so no run is made twice, whoever leads. Of runs that were missed only the newest is made
-up for, and only within startingDeadlineSeconds. Source: Kubernetes, "CronJob".
+Each Job is named after its scheduled minute and is created in the transaction that records that time in the status, so
+a leader change never duplicates a run. If runs were missed, only the most recent one is started, and only within
+startingDeadlineSeconds. Source: Kubernetes, "CronJob".
 """
 
 from __future__ import annotations
@@ -28,25 +28,25 @@ from orchestr8.store.view import Change, View
 
 _SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 _MANY_MISSED = 100
-_REFUSED_PAUSE_SECONDS = 10  # until a Job that may not be made is tried again
+_REJECTED_RETRY_SECONDS = 10  # delay before retrying a Job that admission rejected
 _TOO_MANY = (
-    "too many missed start times, only the last one is made up for."
-    " Set or decrease .spec.startingDeadlineSeconds or check clock skew"
+    "too many missed start times; only the most recent one is started. Set or decrease "
+    ".spec.startingDeadlineSeconds or check clock skew"
 )
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one CronJob."""
+    """Reconcile one CronJob."""
     cron_job = view.get(CronJob, key.namespace, key.name)
     if cron_job is None or cron_job.metadata.deletion_timestamp is not None:
         return NOTHING
     owned = view.owned_by(cron_job.metadata.uid)
     jobs = [job for job in owned if isinstance(job, Job) and is_controlled_by(job, cron_job.metadata.uid)]
-    return _Step(view, cron_job, jobs, now.wall).plan()
+    return _Reconciler(view, cron_job, jobs, now.wall).plan()
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a CronJob's own key, and for a Job the CronJob that created it."""
+    """Yield the key of a changed CronJob, or of the CronJob that owns a changed Job."""
     return workload_pods.affected(change, "CronJob", lambda orphan: ())
 
 
@@ -54,42 +54,42 @@ def all_keys(view: View) -> Iterable[Key]:
     return (stored.key for stored in view.stored_list("CronJob"))
 
 
-class _Step:
-    """Collects what one look at a CronJob decides."""
+class _Reconciler:
+    """One reconcile of a CronJob, which accumulates writes and events."""
 
     def __init__(self, view: View, cron_job: CronJob, jobs: list[Job], now: datetime) -> None:
         self._view = view
         self._cron_job = cron_job
         self._now = now
         self._finished = [job for job in jobs if job_status.finished_condition(job) is not None]
-        # Those that somebody made by hand from the template do not count as runs.
+        # Jobs that a user created manually from the template do not count as runs.
         self._running = [
             job for job in jobs if job_status.finished_condition(job) is None and _SCHEDULED in job.metadata.annotations
         ]
         self._last_run = cron_job.status.last_schedule_time
         self._writes: list[Write] = []
-        self._notes: list[PlannedEvent] = []
+        self._events: list[PlannedEvent] = []
 
     def plan(self) -> Plan:
-        self._record_ended()
-        self._forget()
-        wake_at = None if self._cron_job.spec.suspend else self._run()
-        # One that is as it was is not written.
+        self._record_finished_jobs()
+        self._prune_history()
+        wake_at = None if self._cron_job.spec.suspend else self._run_due_job()
+        # The loop skips the write if the status is unchanged.
         changed = UpdateStatus(msgspec.structs.replace(self._cron_job, status=self._status()))
-        return Plan((*self._writes, changed), tuple(self._notes), wake_at)
+        return Plan((*self._writes, changed), tuple(self._events), wake_at)
 
-    def _record_ended(self) -> None:
+    def _record_finished_jobs(self) -> None:
         finished = {job.metadata.uid: job_status.finished_condition(job) for job in self._finished}
         running = {job.metadata.uid for job in self._running}
         for reference in self._cron_job.status.active:
             outcome = finished.get(reference.uid or "")
             if outcome is not None:
-                self._note("SawCompletedJob", f"Saw completed job: {reference.name}, condition: {outcome.type}")
+                self._record_event("SawCompletedJob", f"Saw completed job: {reference.name}, condition: {outcome.type}")
             elif reference.uid not in running:
-                self._note("MissingJob", f"Active job went missing: {reference.name}")
+                self._record_event("MissingJob", f"Active job went missing: {reference.name}")
 
-    def _forget(self) -> None:
-        """Delete finished Jobs beyond the history limits, the oldest first."""
+    def _prune_history(self) -> None:
+        """Delete finished Jobs beyond the history limits, oldest first."""
         spec = self._cron_job.spec
         for kind, limit in (
             ("Complete", spec.successful_jobs_history_limit),
@@ -100,12 +100,12 @@ class _Step:
             for job in finished[: max(0, len(finished) - limit)] if limit is not None else ():
                 self._remove(job)
 
-    def _run(self) -> datetime | None:
-        """Create the Job that is due; return when the next one is."""
+    def _run_due_job(self) -> datetime | None:
+        """Create the Job that is due, and return the time of the next run."""
         spec = self._cron_job.spec
         try:
             times, zone = schedule.parse(spec.schedule), schedule.zone(spec.time_zone)
-        except ValueError as error:  # zones differ from host to host
+        except ValueError as error:  # hosts can have different time zone databases
             self._warn("InvalidSchedule", str(error))
             return None
         since = self._last_run or self._cron_job.metadata.creation_timestamp or self._now
@@ -115,8 +115,8 @@ class _Step:
         if due is not None and self._may_run():
             if len(list(islice(times.runs(since, self._now, zone), _MANY_MISSED + 1))) > _MANY_MISSED:
                 self._warn("TooManyMissedTimes", _TOO_MANY)
-            if not self._make(due, due.astimezone(zone)):
-                return self._now + timedelta(seconds=_REFUSED_PAUSE_SECONDS)
+            if not self._create_job(due, due.astimezone(zone)):
+                return self._now + timedelta(seconds=_REJECTED_RETRY_SECONDS)
         return times.after(max(since, self._now), zone)
 
     def _may_run(self) -> bool:
@@ -127,18 +127,18 @@ class _Step:
                 self._remove(job)
             self._running = []
             return True
-        self._note(
-            "JobAlreadyActive", "Not starting job because the one before still runs and concurrencyPolicy is Forbid"
+        self._record_event(
+            "JobAlreadyActive", "Not starting job because prior execution is running and concurrency policy is Forbid"
         )
         return False
 
-    def _make(self, due: datetime, local: datetime) -> bool:
-        """Create the Job of one run; return False when it may not be created now and is still due."""
+    def _create_job(self, due: datetime, local: datetime) -> bool:
+        """Create the Job for one run. Return False if it was rejected and the run is still due."""
         meta, template = self._cron_job.metadata, self._cron_job.spec.job_template
         name = f"{meta.name}-{int(due.timestamp()) // 60}"
         if self._view.get(Job, meta.namespace, name) is not None:
             self._last_run = due
-            self._warn("FailedCreate", f"Error creating job: {name} is there already")
+            self._warn("FailedCreate", f"Error creating job: {name} already exists")
             return True
         metadata = ObjectMeta(
             name=name,
@@ -148,12 +148,12 @@ class _Step:
             owner_references=(owner_reference(self._cron_job),),
         )
         job = Job(metadata=metadata, spec=template.spec)
-        if refused := template_problem(metadata) or limit_violation(self._view, job):
-            self._warn("FailedCreate", f"Error creating job: {refused}")
+        if rejection := template_problem(metadata) or limit_violation(self._view, job):
+            self._warn("FailedCreate", f"Error creating job: {rejection}")
             return False
         self._last_run = due
         self._writes.append(Create(job))
-        self._note("SuccessfulCreate", f"Created job {name}")
+        self._record_event("SuccessfulCreate", f"Created job {name}")
         return True
 
     def _status(self) -> CronJobStatus:
@@ -170,10 +170,10 @@ class _Step:
     def _remove(self, job: Job) -> None:
         if job.metadata.deletion_timestamp is None:
             self._writes.append(Remove(job))
-            self._note("SuccessfulDelete", f"Deleted job {job.metadata.name}")
+            self._record_event("SuccessfulDelete", f"Deleted job {job.metadata.name}")
 
-    def _note(self, reason: str, message: str) -> None:
-        self._notes.append(PlannedEvent(self._cron_job, "Normal", reason, message))
+    def _record_event(self, reason: str, message: str) -> None:
+        self._events.append(PlannedEvent(self._cron_job, "Normal", reason, message))
 
     def _warn(self, reason: str, message: str) -> None:
-        self._notes.append(PlannedEvent(self._cron_job, "Warning", reason, message))
+        self._events.append(PlannedEvent(self._cron_job, "Warning", reason, message))

@@ -1,6 +1,7 @@
-"""Give each node a CSINode, as the kubelet does: provisioners look it up even where no driver is. Pure.
+"""Create a CSINode for each node, as the kubelet does. Pure.
 
-It is made without drivers, and goes with its node. What others write into it stays.
+Provisioners look it up even on nodes without a driver. It starts with no drivers and is deleted with its node. Changes
+made by other clients are preserved.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the CSINode of one node."""
+    """Reconcile the CSINode of one node."""
     node = view.get(Node, "", key.name)
     if node is None or node.metadata.deletion_timestamp is not None or view.get(CSINode, "", key.name) is not None:
         return NOTHING

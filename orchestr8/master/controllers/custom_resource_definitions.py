@@ -1,8 +1,8 @@
-"""Accept the names of a CustomResourceDefinition, and delete its objects before it goes.
+"""Accept the names of a CustomResourceDefinition, and delete its objects before the definition is removed.
 
-Two kinds of one group may not share a name; the definition that had it first keeps it. A definition that is deleted
-waits, by its finalizer, until every object of its kind is gone. Their dependents go with them and not after: once the
-definition is gone nothing can tell whether such an owner exists.
+Two kinds in one group cannot share a name; the definition that had it first keeps it. A finalizer holds a deleted
+definition until all objects of its kind are gone. Those objects are deleted in the foreground, because once the
+definition is gone the garbage collector cannot tell whether their dependents still have an owner.
 
 Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions".
 """
@@ -32,37 +32,41 @@ from orchestr8.store.view import Change, View
 
 DELETED_AT_ONCE = 500
 _KIND = CustomResourceDefinition.__name__
-_WORDS = {False: "no conflicts found", True: "another definition of the group has that name"}
+_CONFLICT_MESSAGES = {
+    False: "no conflicts found",
+    True: "the name is already in use by another definition in this group",
+}
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one definition."""
+    """Reconcile one CustomResourceDefinition."""
     definition = view.get(CustomResourceDefinition, "", key.name)
     if definition is None:
         return NOTHING
     if definition.metadata.deletion_timestamp is not None:
-        return _end(view, definition, now.wall)
-    names, conflict = _accepted(view, definition)
+        return _finalize(view, definition, now.wall)
+    names, conflict = _accept_names(view, definition)
     established = has_condition(definition, "Established") or not conflict
     status = msgspec.structs.replace(definition.status, accepted_names=names)
-    status = _with(status, "NamesAccepted", not conflict, conflict or "NoConflicts", _WORDS[bool(conflict)], now.wall)
+    status = _with_condition(
+        status, "NamesAccepted", not conflict, conflict or "NoConflicts", _CONFLICT_MESSAGES[bool(conflict)], now.wall
+    )
     reason = "InitialNamesAccepted" if established else "NotAccepted"
     message = "the initial names have been accepted" if established else "not all names are accepted"
-    status = _with(status, "Established", established, reason, message, now.wall)
+    status = _with_condition(status, "Established", established, reason, message, now.wall)
     if status == definition.status:
         return NOTHING
     return Plan((UpdateStatus(msgspec.structs.replace(definition, status=status)),))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield the definitions of the same group, whose names may have become free; for an object that went, its
-    kind's."""
+    """Yield the definitions in the same group, since a name may now be free, or a deleted object's definition."""
     if change.key.kind == _KIND:
         group = change.key.name.partition(".")[2]
         yield from (key for key in all_keys(view) if key.name.partition(".")[2] == group)
     elif change.after is None and is_custom(change.key.kind):
         for definition in view.list(CustomResourceDefinition):
-            if definition.metadata.deletion_timestamp is not None and _name(definition) == change.key.kind:
+            if definition.metadata.deletion_timestamp is not None and _stored_kind(definition) == change.key.kind:
                 yield Key(_KIND, "", definition.metadata.name)
 
 
@@ -71,8 +75,8 @@ def all_keys(view: View) -> Iterator[Key]:
         yield stored.key
 
 
-def _accepted(view: View, definition: CustomResourceDefinition) -> tuple[CustomResourceDefinitionNames, str]:
-    """Return the names to serve it under, and the reason why these are not all that it asks for, or ""."""
+def _accept_names(view: View, definition: CustomResourceDefinition) -> tuple[CustomResourceDefinitionNames, str]:
+    """Return the accepted names and the conflict reason, which is "" if all requested names were accepted."""
     others = [
         each.status.accepted_names
         for each in view.list(CustomResourceDefinition)
@@ -93,10 +97,10 @@ def _accepted(view: View, definition: CustomResourceDefinition) -> tuple[CustomR
     return requested, ""
 
 
-def _end(view: View, definition: CustomResourceDefinition, now: datetime) -> Plan:
+def _finalize(view: View, definition: CustomResourceDefinition, now: datetime) -> Plan:
     if CLEANUP_FINALIZER not in definition.metadata.finalizers:
         return NOTHING
-    objects = [stored.obj for stored in view.stored_list(_name(definition))]
+    objects = [stored.obj for stored in view.stored_list(_stored_kind(definition))]
     if not objects:
         finalizers = tuple(name for name in definition.metadata.finalizers if name != CLEANUP_FINALIZER)
         return Plan((Update(with_metadata(definition, finalizers=finalizers)),))
@@ -105,19 +109,19 @@ def _end(view: View, definition: CustomResourceDefinition, now: datetime) -> Pla
         Remove(obj, propagation="Foreground" if view.owned_by(obj.metadata.uid) else "Background") for obj in remaining
     )
     message = "CustomResource deletion is in progress"
-    status = _with(definition.status, "Terminating", True, "InstanceDeletionInProgress", message, now)
+    status = _with_condition(definition.status, "Terminating", True, "InstanceDeletionInProgress", message, now)
     changed = msgspec.structs.replace(definition, status=status)
     return Plan((*removals, *([UpdateStatus(changed)] if status != definition.status else [])))
 
 
-def _name(definition: CustomResourceDefinition) -> str:
+def _stored_kind(definition: CustomResourceDefinition) -> str:
     return kind_name(definition.status.accepted_names.kind, f"{definition.spec.group}/")
 
 
-def _with(
+def _with_condition(
     status: CustomResourceDefinitionStatus, type_: str, is_true: bool, reason: str, message: str, now: datetime
 ) -> CustomResourceDefinitionStatus:
-    """Return ``status`` with that condition; the time of its last transition stays while its value does."""
+    """Return ``status`` with the condition set. The transition time changes only when the value does."""
     value = "True" if is_true else "False"
     before = next((each for each in status.conditions if each.type == type_), None)
     since = transition_time(before, value, to_seconds(now))

@@ -1,8 +1,7 @@
-"""Choose the nodes that shall have a pod of a DaemonSet, and pin each pod to its node. Pure.
+"""Select the nodes that should run a DaemonSet's pod, and pin each pod to its node. Pure.
 
-The scheduler places these pods like any other; a required affinity to the node's name leaves it one choice. They
-tolerate the taints by which a node's condition keeps other pods away, so they stay when the node is silent, full or
-cordoned.
+Daemon pods go through the scheduler like other pods, but a required affinity to the node's name leaves only one choice.
+They tolerate the node condition taints, so they stay on a node that is unreachable, under pressure or cordoned.
 
 Source: Kubernetes, "DaemonSet" (how daemon pods are scheduled, taints and tolerations).
 """
@@ -50,9 +49,9 @@ _TOLERATED_ON_HOST_NETWORK = Toleration(key=NETWORK_UNAVAILABLE_TAINT, operator=
 
 
 class NodeFit(enum.Enum):
-    """Says what a node means for the pod.
+    """Whether a node should run a daemon pod.
 
-    ``KEEP``: it gets none, but an existing one may stay.
+    ``KEEP``: do not create a pod, but keep an existing one.
     """
 
     RUN = enum.auto()
@@ -63,44 +62,47 @@ class NodeFit(enum.Enum):
 def with_daemon_tolerations(template: PodTemplateSpec) -> PodTemplateSpec:
     """Return the template with the tolerations that every pod of a DaemonSet has."""
     own = (*_TOLERATED, _TOLERATED_ON_HOST_NETWORK) if template.spec.host_network else _TOLERATED
-    others = tuple(each for each in template.spec.tolerations if _subject(each) not in {_subject(one) for one in own})
+    others = tuple(
+        each for each in template.spec.tolerations if _toleration_key(each) not in {_toleration_key(one) for one in own}
+    )
     return msgspec.structs.replace(template, spec=msgspec.structs.replace(template.spec, tolerations=(*others, *own)))
 
 
 def node_fit(spec: PodSpec, node: Node) -> NodeFit:
-    """Return whether the node shall have a pod. ``spec``: of the template with daemon tolerations."""
+    """Return whether the node should run a pod. ``spec`` must already include the daemon tolerations."""
     labels, name = node.metadata.labels, node.metadata.name
     if spec.node_name not in (None, "", name) or not spec.node_selector.items() <= labels.items():
         return NodeFit.REMOVE
     affinity = spec.affinity.node_affinity if spec.affinity is not None else None
     required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
     if required is not None:
-        facts = node_info(node)
-        if not any(term_matches(term, facts) for term in required.node_selector_terms):
+        info = node_info(node)
+        if not any(term_matches(term, info) for term in required.node_selector_terms):
             return NodeFit.REMOVE
-    against = {
-        taint.effect for taint in node.spec.taints if _keeps_off(taint) and not tolerates(spec.tolerations, taint)
+    untolerated = {
+        taint.effect
+        for taint in node.spec.taints
+        if _blocks_scheduling(taint) and not tolerates(spec.tolerations, taint)
     }
-    if "NoExecute" in against:
+    if "NoExecute" in untolerated:
         return NodeFit.REMOVE
-    return NodeFit.KEEP if against else NodeFit.RUN
+    return NodeFit.KEEP if untolerated else NodeFit.RUN
 
 
 def pinned_to(pod: Pod, node: str) -> Pod:
-    """Return the pod with a required affinity to ``node`` in place of its template's, which ``node_fit`` has
-    checked."""
+    """Return the pod pinned to ``node``, replacing the required node affinity that ``node_fit`` already checked."""
     only = NodeSelectorRequirement(key=_NAME_FIELD, operator="In", values=(node,))
     required = NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(only,)),))
     affinity = pod.spec.affinity or Affinity()
-    of_node = msgspec.structs.replace(
+    node_affinity = msgspec.structs.replace(
         affinity.node_affinity or NodeAffinity(), required_during_scheduling_ignored_during_execution=required
     )
-    affinity = msgspec.structs.replace(affinity, node_affinity=of_node)
+    affinity = msgspec.structs.replace(affinity, node_affinity=node_affinity)
     return msgspec.structs.replace(pod, spec=msgspec.structs.replace(pod.spec, affinity=affinity))
 
 
 def node_of(pod: Pod) -> str:
-    """Return the node that the pod is on or is pinned to, or ""."""
+    """Return the node that the pod is bound or pinned to, or ""."""
     affinity = pod.spec.affinity.node_affinity if pod.spec.affinity is not None else None
     required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
     for term in required.node_selector_terms if required is not None else ():
@@ -110,9 +112,9 @@ def node_of(pod: Pod) -> str:
     return pod.spec.node_name or ""
 
 
-def _keeps_off(taint: Taint) -> bool:
+def _blocks_scheduling(taint: Taint) -> bool:
     return taint.effect in ("NoSchedule", "NoExecute")
 
 
-def _subject(toleration: Toleration) -> tuple[str | None, str | None, str | None]:
+def _toleration_key(toleration: Toleration) -> tuple[str | None, str | None, str | None]:
     return toleration.key, toleration.operator, toleration.effect

@@ -1,7 +1,8 @@
-"""Bring a Deployment to its template and size by setting how many pods each of its ReplicaSets asks for.
+"""Reconcile a Deployment with its template and replica count by scaling its ReplicaSets.
 
-One plan is one safe step; the progress of the ReplicaSets leads to the next look. A paused Deployment is only resized.
-The whole plan is one transaction under the revisions that were read, so two steps never build on the same state.
+Each plan is one safe step, and the ReplicaSets' progress triggers the next reconcile. A paused Deployment is only
+scaled. The plan is one transaction, guarded by the revisions that were read, so two steps never start from the same
+state.
 
 Source: Kubernetes, "Deployments".
 """
@@ -28,28 +29,28 @@ DEFAULT_HISTORY = 10
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one Deployment."""
+    """Reconcile one Deployment."""
     deployment = view.get(Deployment, key.namespace, key.name)
     if deployment is None:
         return NOTHING
-    return _Step(view, deployment, now).plan()
+    return _Reconciler(view, deployment, now).plan()
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield its own key; for a ReplicaSet its owner, or who may adopt it; for a deleted pod, the owner's owner."""
+    """Yield a changed Deployment, the owner or potential owners of a ReplicaSet, or a deleted pod's Deployment."""
     if change.key.kind == "Deployment":
         yield change.key
         return
     if change.key.kind == "Pod":
         if change.after is None and change.before is not None:
-            yield from _owner_of_owner(change.before.obj, view)
+            yield from _deployment_of_pod(change.before.obj, view)
         return
     for stored in (change.before, change.after):
         if stored is None:
             continue
         owner = controller_of(stored.obj)
         if owner is None:
-            yield from _may_adopt(stored.obj, view)
+            yield from _potential_owners(stored.obj, view)
         elif owner.kind == "Deployment":
             yield Key("Deployment", change.key.namespace, owner.name)
 
@@ -58,32 +59,32 @@ def all_keys(view: View) -> Iterable[Key]:
     return (stored.key for stored in view.stored_list("Deployment"))
 
 
-class _Step:
-    """Collects what one look at one Deployment decides."""
+class _Reconciler:
+    """One reconcile of a Deployment, which accumulates writes and events."""
 
     def __init__(self, view: View, deployment: Deployment, now: Moment) -> None:
         self._view = view
         self._deployment = deployment
         self._now = now.wall
-        self._wanted = 1 if deployment.spec.replicas is None else deployment.spec.replicas
+        self._desired = 1 if deployment.spec.replicas is None else deployment.spec.replicas
         strategy = deployment.spec.strategy
         rolling = strategy.rolling_update if strategy is not None else None
         self._recreates = strategy is not None and strategy.type == "Recreate"
-        self._bound = (
-            rollout.RolloutBounds(self._wanted, 0, 0)
+        self._bounds = (
+            rollout.RolloutBounds(self._desired, 0, 0)
             if self._recreates
             else rollout.rollout_bounds(
-                self._wanted,
+                self._desired,
                 rolling.max_surge if rolling is not None else "25%",
                 rolling.max_unavailable if rolling is not None else "25%",
             )
         )
         self._writes: list[Write] = []
-        self._notes: list[PlannedEvent] = []
+        self._events: list[PlannedEvent] = []
 
     def plan(self) -> Plan:
-        owned = self._owned()
-        if self._writes:  # what is adopted counts towards the sizes from the next look on
+        owned = self._claim_replica_sets()
+        if self._writes:  # adopted ReplicaSets are counted from the next reconcile
             return Plan(tuple(self._writes))
         deployment = self._deployment
         current = revisions.current_replica_set(deployment, owned)
@@ -97,13 +98,13 @@ class _Step:
             elif self._recreates:
                 created = self._recreate(current, old, sizes)
             else:
-                created = self._roll(current, old, sizes)
+                created = self._rolling_update(current, old, sizes)
             if created is not None and self._view.get(ReplicaSet, created.metadata.namespace, created.metadata.name):
                 created, collisions = None, (deployment.status.collision_count or 0) + 1
             self._write_sets(current, old, sizes, created)
         status = deployment_status.observe(
             deployment,
-            self._bound,
+            self._bounds,
             current,
             old,
             self._now,
@@ -111,14 +112,14 @@ class _Step:
             collision_count=collisions,
         )
         if deployment_status.is_complete(deployment, status) and deployment.metadata.deletion_timestamp is None:
-            self._forget_revisions(old)
+            self._prune_revisions(old)
         self._write_deployment(current or created, old, status)
-        return Plan(tuple(self._writes), tuple(self._notes), deployment_status.deadline(deployment, status))
+        return Plan(tuple(self._writes), tuple(self._events), deployment_status.deadline(deployment, status))
 
-    # -- the ReplicaSets that belong here ---------------------------------------------------------------
+    # -- Ownership --
 
-    def _owned(self) -> list[ReplicaSet]:
-        """Return the ReplicaSets owned by reference; adopt orphans that the selector matches, and release others."""
+    def _claim_replica_sets(self) -> list[ReplicaSet]:
+        """Return the owned ReplicaSets. Adopt orphans that match the selector, and release those that no longer do."""
         deployment = self._deployment
         uid = deployment.metadata.uid
         selector = selectors.from_object(deployment.spec.selector)
@@ -138,28 +139,28 @@ class _Step:
                     self._writes.append(Update(with_metadata(orphan, owner_references=owners)))
         return owned
 
-    # -- sizes ------------------------------------------------------------------------------------------
+    # -- Scaling --
 
     def _was_resized(self, owned: Sequence[ReplicaSet]) -> bool:
-        """Return whether a ReplicaSet with pods was sized for another total than the Deployment asks for now."""
+        """Return whether a non-empty ReplicaSet was sized for a different replica count than the desired one."""
         totals = (annotation_number(each, DESIRED_REPLICAS) for each in owned if each.spec.replicas)
-        return any(total is not None and total != self._wanted for total in totals)
+        return any(total is not None and total != self._desired for total in totals)
 
     def _resize(self, current: ReplicaSet | None, old: Sequence[ReplicaSet], sizes: dict[str, int]) -> None:
-        """Bring the total to the new size and leave the rollout where it is."""
+        """Scale to the new replica count without advancing the rollout."""
         replica_sets = [*([current] if current is not None else []), *reversed(old)]
         active = [each for each in replica_sets if each.spec.replicas]
         if len(active) <= 1:
             only = active[0] if active else (replica_sets[0] if replica_sets else None)
             if only is not None:
-                sizes[only.metadata.name] = self._wanted
+                sizes[only.metadata.name] = self._desired
             return
         if current is not None and self._is_saturated(current):
             sizes.update({each.metadata.name: 0 for each in old})
-            sizes[current.metadata.name] = self._wanted
+            sizes[current.metadata.name] = self._desired
             return
         totals = [annotation_number(each, MAX_REPLICAS) or self._deployment.status.replicas or 1 for each in active]
-        shares = rollout.proportional(self._bound, [each.spec.replicas or 0 for each in active], totals)
+        shares = rollout.proportional(self._bounds, [each.spec.replicas or 0 for each in active], totals)
         sizes.update({each.metadata.name: share for each, share in zip(active, shares, strict=True)})
 
     def _is_saturated(self, current: ReplicaSet) -> bool:
@@ -175,37 +176,39 @@ class _Step:
         if any(each.spec.replicas for each in old) or any(self._has_pods(each) for each in old):
             return None
         if current is None:
-            return self._new(old, self._wanted)
-        sizes[current.metadata.name] = self._wanted
+            return self._new_replica_set(old, self._desired)
+        sizes[current.metadata.name] = self._desired
         return None
 
-    def _roll(self, current: ReplicaSet | None, old: Sequence[ReplicaSet], sizes: dict[str, int]) -> ReplicaSet | None:
+    def _rolling_update(
+        self, current: ReplicaSet | None, old: Sequence[ReplicaSet], sizes: dict[str, int]
+    ) -> ReplicaSet | None:
         old_sizes = [sizes[each.metadata.name] for each in old]
         if current is None:
-            return self._new(old, rollout.new_replicas(self._bound, 0, old_sizes))
+            return self._new_replica_set(old, rollout.new_replicas(self._bounds, 0, old_sizes))
         size = sizes[current.metadata.name]
-        new_size = rollout.new_replicas(self._bound, size, old_sizes)
+        new_size = rollout.new_replicas(self._bounds, size, old_sizes)
         sizes[current.metadata.name] = new_size
         if new_size != size or not any(old_sizes):
             return None
-        new_share = self._share(current, self._deployment.spec.min_ready_seconds)
-        old_shares = [self._share(each, each.spec.min_ready_seconds) for each in old]
-        remaining = rollout.old_replicas(self._bound, new_share, old_shares)
+        new_share = self._observe_size(current, self._deployment.spec.min_ready_seconds)
+        old_shares = [self._observe_size(each, each.spec.min_ready_seconds) for each in old]
+        remaining = rollout.old_replicas(self._bounds, new_share, old_shares)
         sizes.update({each.metadata.name: count for each, count in zip(old, remaining, strict=True)})
         return None
 
-    def _new(self, old: Sequence[ReplicaSet], replicas: int) -> ReplicaSet:
+    def _new_replica_set(self, old: Sequence[ReplicaSet], replicas: int) -> ReplicaSet:
         return revisions.new_replica_set(self._deployment, revisions.next_revision_number(old), replicas, self._total)
 
     @property
     def _total(self) -> int:
-        return self._bound.replicas + self._bound.max_surge
+        return self._bounds.replicas + self._bounds.max_surge
 
-    def _share(self, replica_set: ReplicaSet, min_ready_seconds: int | None) -> rollout.ReplicaSetSize:
-        """Count the set's available pods from the pods themselves: a ReplicaSet's status is one step behind.
+    def _observe_size(self, replica_set: ReplicaSet, min_ready_seconds: int | None) -> rollout.ReplicaSetSize:
+        """Count the available pods directly, because a ReplicaSet's status lags by one step.
 
-        An old ReplicaSet keeps the minReadySeconds that its pods were created with, as in Kubernetes. By the
-        Deployment's, which may be new, a pod that serves would count as unavailable and go before one that cannot
+        As in Kubernetes, an old ReplicaSet keeps the minReadySeconds that its pods were created with. With the
+        Deployment's newer value, a serving pod could count as unavailable and be deleted before a pod that cannot
         start.
         """
         size = replica_set.spec.replicas or 0
@@ -220,7 +223,7 @@ class _Step:
         uid = replica_set.metadata.uid
         return [pod for pod in self._view.owned_by(uid) if isinstance(pod, Pod) and is_controlled_by(pod, uid)]
 
-    # -- writes -----------------------------------------------------------------------------------------
+    # -- Writes --
 
     def _write_sets(
         self, current: ReplicaSet | None, old: Sequence[ReplicaSet], sizes: dict[str, int], created: ReplicaSet | None
@@ -238,18 +241,18 @@ class _Step:
             changed = msgspec.structs.replace(changed, spec=spec)
             if changed != each:
                 self._writes.append(Update(changed))
-            self._note_scaling(each.metadata.name, each.spec.replicas or 0, size)
+            self._record_scaling(each.metadata.name, each.spec.replicas or 0, size)
         if created is not None:
             self._writes.append(Create(created))
-            self._note_scaling(created.metadata.name, 0, created.spec.replicas or 0)
+            self._record_scaling(created.metadata.name, 0, created.spec.replicas or 0)
 
-    def _note_scaling(self, name: str, before: int, after: int) -> None:
+    def _record_scaling(self, name: str, before: int, after: int) -> None:
         if before != after:
             direction = "up" if after > before else "down"
             message = f"Scaled {direction} replica set {name} from {before} to {after}"
-            self._notes.append(PlannedEvent(self._deployment, "Normal", "ScalingReplicaSet", message))
+            self._events.append(PlannedEvent(self._deployment, "Normal", "ScalingReplicaSet", message))
 
-    def _forget_revisions(self, old: Sequence[ReplicaSet]) -> None:
+    def _prune_revisions(self, old: Sequence[ReplicaSet]) -> None:
         limit = self._deployment.spec.revision_history_limit
         idle = [
             each
@@ -276,7 +279,7 @@ class _Step:
             self._writes.append(Update(changed))
 
 
-def _owner_of_owner(obj: object, view: View) -> Iterator[Key]:
+def _deployment_of_pod(obj: object, view: View) -> Iterator[Key]:
     owner = controller_of(obj) if isinstance(obj, Pod) else None
     if isinstance(obj, Pod) and owner is not None and owner.kind == "ReplicaSet":
         replica_set = view.get(ReplicaSet, obj.metadata.namespace, owner.name)
@@ -285,7 +288,7 @@ def _owner_of_owner(obj: object, view: View) -> Iterator[Key]:
             yield Key("Deployment", obj.metadata.namespace, above.name)
 
 
-def _may_adopt(obj: object, view: View) -> Iterator[Key]:
+def _potential_owners(obj: object, view: View) -> Iterator[Key]:
     if isinstance(obj, ReplicaSet) and obj.metadata.labels:
         for deployment in view.list(Deployment, obj.metadata.namespace):
             if selectors.from_object(deployment.spec.selector).matches(obj.metadata.labels):

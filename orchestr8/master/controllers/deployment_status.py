@@ -1,7 +1,7 @@
-"""Compute a Deployment's status: counts, and the conditions Available and Progressing.
+"""Compute a Deployment's status: replica counts and the Available and Progressing conditions.
 
-A rollout that makes no progress for ``progressDeadlineSeconds`` is reported, not undone. Progress is a higher count of
-updated, ready or available pods, or fewer old ones. Source: Kubernetes, "Deployments" (Deployment status).
+A rollout that makes no progress for ``progressDeadlineSeconds`` is reported but not rolled back. Progress means more
+updated, ready or available pods, or fewer old pods. Source: Kubernetes, "Deployments" (Deployment status).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from orchestr8.clock import to_seconds
 from orchestr8.master.controllers.rollout import RolloutBounds
 
 DEFAULT_DEADLINE_SECONDS = 600
-_NO_DEADLINE_SECONDS = 2**31 - 1  # Kubernetes' way to say "none"
+_NO_DEADLINE_SECONDS = 2**31 - 1  # Kubernetes' value for "no deadline"
 _TIMED_OUT = "ProgressDeadlineExceeded"
 _COMPLETE = "NewReplicaSetAvailable"
 _PAUSED = "DeploymentPaused"
@@ -33,9 +33,9 @@ def observe(
     created: str | None = None,
     collision_count: int | None = None,
 ) -> DeploymentStatus:
-    """Return the status for what the ReplicaSets report.
+    """Compute the status from the ReplicaSets' statuses.
 
-    ``created``: the name of the ReplicaSet that this plan creates.
+    ``created`` is the name of the ReplicaSet that this plan creates, if any.
     """
     replica_sets = [*old, *([current] if current is not None else [])]
     requested = sum(each.spec.replicas or 0 for each in replica_sets)
@@ -52,19 +52,19 @@ def observe(
     conditions = {each.type: each for each in deployment.status.conditions}
     for condition in (_available(bound, available), _progressing(deployment, status, current, now, created)):
         if condition is not None:
-            conditions[condition.type] = _dated(conditions.get(condition.type), condition, to_seconds(now))
+            conditions[condition.type] = _with_timestamps(conditions.get(condition.type), condition, to_seconds(now))
     return msgspec.structs.replace(status, conditions=tuple(conditions.values()))
 
 
 def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
-    """Return whether every pod is of the current template and available, and none is left over."""
-    wanted = deployment.spec.replicas or 0
+    """Return whether all replicas are updated and available, and no old pod remains."""
+    desired = deployment.spec.replicas or 0
     counts = (status.updated_replicas or 0, status.replicas or 0, status.available_replicas or 0)
-    return counts == (wanted, wanted, wanted)
+    return counts == (desired, desired, desired)
 
 
 def deadline(deployment: Deployment, status: DeploymentStatus) -> datetime | None:
-    """Return when the rollout is late; None when it is done, paused, late already, or has no deadline."""
+    """Return the progress deadline, or None if the rollout is complete, paused, timed out or has no deadline."""
     seconds = deployment.spec.progress_deadline_seconds
     seconds = DEFAULT_DEADLINE_SECONDS if seconds is None else seconds
     progressing = next((each for each in status.conditions if each.type == "Progressing"), None)
@@ -86,7 +86,7 @@ def _available(bound: RolloutBounds, available: int) -> DeploymentCondition:
 def _progressing(
     deployment: Deployment, status: DeploymentStatus, current: ReplicaSet | None, now: datetime, created: str | None
 ) -> DeploymentCondition | None:
-    """Return the condition Progressing, or None to leave it as it is."""
+    """Return the Progressing condition, or None to leave it unchanged."""
     before = find_condition(deployment, "Progressing")
     name = created or (current.metadata.name if current is not None else deployment.metadata.name)
     if deployment.spec.paused:
@@ -101,26 +101,26 @@ def _progressing(
         return _condition("Progressing", "True", "FoundNewReplicaSet", f'Found new replica set "{name}"')
     if _progressed(deployment.status, status) or _is_new_rollout(deployment, before):
         return _condition("Progressing", "True", "ReplicaSetUpdated", f'ReplicaSet "{name}" is progressing.')
-    late = deadline(deployment, msgspec.structs.replace(status, conditions=(before,)))
-    if late is not None and late <= now:
+    due_at = deadline(deployment, msgspec.structs.replace(status, conditions=(before,)))
+    if due_at is not None and due_at <= now:
         return _condition("Progressing", "False", _TIMED_OUT, f'ReplicaSet "{name}" has timed out progressing.')
     return None
 
 
 def _is_new_rollout(deployment: Deployment, before: DeploymentCondition) -> bool:
-    """Return whether the spec changed since the last look, so that what was complete no longer is."""
+    """Return whether the spec of a completed rollout has changed since the last reconcile."""
     return before.reason == _COMPLETE and deployment.metadata.generation != deployment.status.observed_generation
 
 
 def _progressed(old: DeploymentStatus, new: DeploymentStatus) -> bool:
-    def left(status: DeploymentStatus) -> int:
+    def old_pods(status: DeploymentStatus) -> int:
         return (status.replicas or 0) - (status.updated_replicas or 0)
 
     return (
         (new.updated_replicas or 0) > (old.updated_replicas or 0)
         or (new.ready_replicas or 0) > (old.ready_replicas or 0)
         or (new.available_replicas or 0) > (old.available_replicas or 0)
-        or left(new) < left(old)
+        or old_pods(new) < old_pods(old)
     )
 
 
@@ -128,9 +128,8 @@ def _condition(kind: str, status: str, reason: str, message: str) -> DeploymentC
     return DeploymentCondition(type=kind, status=status, reason=reason, message=message)
 
 
-def _dated(old: DeploymentCondition | None, new: DeploymentCondition, now: datetime) -> DeploymentCondition:
-    """Return the condition with its times: the transition time moves with the status, the update time with every
-    progress."""
+def _with_timestamps(old: DeploymentCondition | None, new: DeploymentCondition, now: datetime) -> DeploymentCondition:
+    """Set the timestamps: the transition time changes with the status, and the update time with any progress."""
     same = old is not None and (old.status, old.reason, old.message) == (new.status, new.reason, new.message)
     if old is not None and same and new.reason != "ReplicaSetUpdated":
         return old

@@ -1,6 +1,6 @@
-"""Evict the pods whose devices a DeviceTaintRule taints with NoExecute, and tell in the rule how far that is. Pure.
+"""Evict pods whose devices have a NoExecute taint from a DeviceTaintRule, and report progress in the rule. Pure.
 
-As with the taints of nodes, disruption budgets do not hold this up. Source: Kubernetes, "Dynamic Resource Allocation".
+As with node taints, disruption budgets do not block the eviction. Source: Kubernetes, "Dynamic Resource Allocation".
 """
 
 from __future__ import annotations
@@ -26,26 +26,26 @@ from orchestr8.store.view import Change, View
 WATCHED_KINDS = ("DeviceTaintRule", "ResourceClaim")
 _IN_PROGRESS = "EvictionInProgress"
 _REASON = "DeviceTaintManagerEviction"
-_TOLERATED_SECONDS_MAX = 100 * 365 * 86_400  # a date must exist for the end of it
+_TOLERATED_SECONDS_MAX = 100 * 365 * 86_400  # keeps the eviction time within the range of datetime
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one rule."""
+    """Reconcile one DeviceTaintRule."""
     rule = view.get(DeviceTaintRule, "", key.name)
     if rule is None or rule.spec.taint.effect == "NoSchedule":
         return NOTHING
-    doomed = _doomed_pods(view, rule, now.wall)
+    evictions = _pods_to_evict(view, rule, now.wall)
     if rule.spec.taint.effect == "None":
-        return Plan(_status(rule, "False", "NoEffect", f"NoExecute would evict {len(doomed)} pod(s).", now.wall))
-    due = [pod for pod, at in doomed if at <= now.wall]
+        return Plan(_status(rule, "False", "NoEffect", f"NoExecute would evict {len(evictions)} pod(s).", now.wall))
+    due = [pod for pod, at in evictions if at <= now.wall]
     if due:
         message = f"Device Taint manager: deleting due to NoExecute taint of DeviceTaintRule {key.name}"
         marked = (with_disruption_target(pod, "DeletionByDeviceTaintManager", message, now.wall) for pod in due)
-        notes = (PlannedEvent(pod, "Normal", _REASON, "Marking for deletion") for pod in due)
-        return Plan(tuple(map(Remove, marked)), tuple(notes), wake_at=now.wall)
-    if doomed:
-        writes = _status(rule, "True", "PodsPendingEviction", f"{len(doomed)} pod(s) need to be evicted.", now.wall)
-        return Plan(writes, wake_at=min(at for _, at in doomed))
+        events = (PlannedEvent(pod, "Normal", _REASON, "Marking for deletion") for pod in due)
+        return Plan(tuple(map(Remove, marked)), tuple(events), wake_at=now.wall)
+    if evictions:
+        writes = _status(rule, "True", "PodsPendingEviction", f"{len(evictions)} pod(s) need to be evicted.", now.wall)
+        return Plan(writes, wake_at=min(at for _, at in evictions))
     return Plan(_status(rule, "False", "Completed", "No pod needs to be evicted.", now.wall))
 
 
@@ -57,11 +57,11 @@ def all_keys(view: View) -> Iterator[Key]:
     return (stored.key for stored in view.stored_list("DeviceTaintRule"))
 
 
-def _doomed_pods(view: View, rule: DeviceTaintRule, now: datetime) -> list[tuple[Pod, datetime]]:
-    """Return the pods that NoExecute evicts, each with the time from which on."""
+def _pods_to_evict(view: View, rule: DeviceTaintRule, now: datetime) -> list[tuple[Pod, datetime]]:
+    """Return the pods that a NoExecute taint evicts, each with its eviction time."""
     taint = change(rule.spec.taint, effect="NoExecute")
     since = taint.time_added or rule.metadata.creation_timestamp or now
-    doomed: dict[str, tuple[Pod, datetime]] = {}
+    evictions: dict[str, tuple[Pod, datetime]] = {}
     for claim in view.list(ResourceClaim):
         results = claim.status.allocation.devices.results if claim.status.allocation is not None else ()
         tainted = (each for each in results if selects(rule, (each.driver, each.pool, each.device)))
@@ -69,13 +69,18 @@ def _doomed_pods(view: View, rule: DeviceTaintRule, now: datetime) -> list[tuple
         for user in claim.status.reserved_for if limits else ():
             pod, at = view.get(Pod, claim.metadata.namespace, user.name), since + timedelta(seconds=min(limits))
             is_user = pod is not None and pod.metadata.uid == user.uid
-            if pod is not None and is_user and is_active(pod) and (user.uid not in doomed or at < doomed[user.uid][1]):
-                doomed[user.uid] = (pod, at)
-    return list(doomed.values())
+            if (
+                pod is not None
+                and is_user
+                and is_active(pod)
+                and (user.uid not in evictions or at < evictions[user.uid][1])
+            ):
+                evictions[user.uid] = (pod, at)
+    return list(evictions.values())
 
 
 def _tolerated_seconds(tolerations: tuple[DeviceToleration, ...], taint: DeviceTaint) -> int | None:
-    """Return for how long the taint is tolerated; None for ever."""
+    """Return how long the taint is tolerated, or None for indefinitely."""
     given = [each.toleration_seconds for each in tolerations if tolerates(each, taint)]
     if None in given:
         return None

@@ -1,8 +1,8 @@
-"""Count how many pods a PodDisruptionBudget lets go at the moment, and maintain the budgets' status. Pure.
+"""Compute how many disruptions each PodDisruptionBudget allows, and maintain its status. Pure.
 
-The eviction of a pod and the scheduler's preemption ask, too. An eviction does not trust the status: it counts again,
-and writes what is left in the transaction that ends the pod. So two evictions that count on the same last pod cannot
-both be committed.
+Eviction and preemption use these functions too. An eviction does not trust the stored status: it recounts, and writes
+the remaining allowance in the transaction that deletes the pod. Two evictions that need the same last disruption
+therefore cannot both commit.
 
 Source: Kubernetes, "Specifying a Disruption Budget for your Application", "API-initiated Eviction", "Disruptions" (Pod
 disruption conditions).
@@ -30,14 +30,14 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, UpdateStatus
 from orchestr8.store.view import Change, View
 
-DISRUPTION_SECONDS = 120  # a pod that somebody said he would delete counts again after so long
+DISRUPTION_SECONDS = 120  # a pod in disruptedPods that was never deleted counts as healthy again after this time
 SYNC_FAILED = "SyncFailed"
 _ALLOWED = "DisruptionAllowed"
 _TARGET = "DisruptionTarget"
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one budget."""
+    """Reconcile one PodDisruptionBudget."""
     budget = view.get(PodDisruptionBudget, key.namespace, key.name)
     if budget is None:
         return NOTHING
@@ -55,7 +55,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a budget's own key; for a pod the budgets that protect it; for a workload all of its namespace."""
+    """Yield a changed budget, the budgets that select a changed pod, or all budgets in a workload's namespace."""
     if change.key.kind == "PodDisruptionBudget":
         yield change.key
         return
@@ -81,30 +81,32 @@ def budgets_for(view: View, pod: Pod) -> list[PodDisruptionBudget]:
 
 
 def current_status(view: View, budget: PodDisruptionBudget, now: datetime) -> PodDisruptionBudgetStatus:
-    """Return the budget's status as it is now."""
+    """Compute the budget's current status."""
     pods = view.matching(Pod, budget.metadata.namespace, selectors.from_object(budget.spec.selector))
-    expected, desired, problem = _wanted(view, budget, pods)
+    expected, desired, problem = _expected_and_desired(view, budget, pods)
     present = {pod.metadata.name for pod in pods if pod.metadata.deletion_timestamp is None}
     counted_since = now - timedelta(seconds=DISRUPTION_SECONDS)
-    leaving = {name: at for name, at in budget.status.disrupted_pods.items() if name in present and at > counted_since}
-    healthy = sum(is_active(pod) and pod.is_ready and pod.metadata.name not in leaving for pod in pods)
+    disrupted = {
+        name: at for name, at in budget.status.disrupted_pods.items() if name in present and at > counted_since
+    }
+    healthy = sum(is_active(pod) and pod.is_ready and pod.metadata.name not in disrupted for pod in pods)
     status = msgspec.structs.replace(
         budget.status,
         current_healthy=healthy,
         desired_healthy=desired,
-        disrupted_pods=leaving,
+        disrupted_pods=disrupted,
         disruptions_allowed=max(0, healthy - desired) if expected > 0 and not problem else 0,
         expected_pods=expected,
         observed_generation=budget.metadata.generation,
     )
-    return _told(status, problem, now)
+    return _with_allowed_condition(status, problem, now)
 
 
 def spend_disruption(view: View, pod: Pod, now: datetime) -> tuple[PodDisruptionBudget, ...]:
-    """Return the budgets as the eviction of ``pod`` leaves them, to be written with it. Raises TooManyRequests.
+    """Return the updated budgets to write with the eviction of ``pod``. Raises TooManyRequests.
 
-    A pod that does not run, or is terminating, costs nothing. One that is not ready takes nothing from those that are,
-    and may go when enough of them are left.
+    A pod that is not running or is terminating uses no budget. An unready pod uses none either, but can be evicted only
+    while enough pods are ready.
     """
     if not is_active(pod) or pod.status.phase in (None, "Pending"):
         return ()
@@ -113,25 +115,25 @@ def spend_disruption(view: View, pod: Pod, now: datetime) -> tuple[PodDisruption
         status = current_status(view, budget, now)
         if pod.is_ready:
             if status.disruptions_allowed == 0:
-                raise _refused(budget, status)
-            left = msgspec.structs.replace(
+                raise _eviction_error(budget, status)
+            remaining = msgspec.structs.replace(
                 status,
                 current_healthy=status.current_healthy - 1,
                 disruptions_allowed=status.disruptions_allowed - 1,
             )
-            spent.append(msgspec.structs.replace(budget, status=_told(left, "", now)))
+            spent.append(msgspec.structs.replace(budget, status=_with_allowed_condition(remaining, "", now)))
         elif budget.spec.unhealthy_pod_eviction_policy != ALWAYS_ALLOW and (
             _problem(status) or status.current_healthy < status.desired_healthy
         ):
-            raise _refused(budget, status)
+            raise _eviction_error(budget, status)
     return tuple(spent)
 
 
 class EvictionAllowance(msgspec.Struct):
-    """Holds what all budgets together allow.
+    """The evictions that all budgets currently allow.
 
-    ``budgets_of_pod``: the budgets over a pod, by (namespace, name). ``evictions_allowed``: how many pods each budget
-    lets go.
+    ``budgets_of_pod``: the budgets that select each pod, by (namespace, name). ``evictions_allowed``: the number of
+    evictions that each budget allows.
     """
 
     budgets_of_pod: dict[tuple[str, str], tuple[str, ...]] = {}
@@ -139,7 +141,7 @@ class EvictionAllowance(msgspec.Struct):
 
 
 def eviction_allowance(view: View, now: datetime) -> EvictionAllowance:
-    """Count for all budgets at once."""
+    """Compute the allowance of all budgets."""
     allowance = EvictionAllowance()
     for budget in view.list(PodDisruptionBudget):
         meta = budget.metadata
@@ -151,8 +153,8 @@ def eviction_allowance(view: View, now: datetime) -> EvictionAllowance:
     return allowance
 
 
-def _wanted(view: View, budget: PodDisruptionBudget, pods: Sequence[Pod]) -> tuple[int, int, str]:
-    """Return (pods expected, pods that must stay ready, why that cannot be computed)."""
+def _expected_and_desired(view: View, budget: PodDisruptionBudget, pods: Sequence[Pod]) -> tuple[int, int, str]:
+    """Return (expected pods, desired healthy pods, error message or "")."""
     min_available, max_unavailable = budget.spec.min_available, budget.spec.max_unavailable
     if isinstance(min_available, int):
         return len(pods), min_available, ""
@@ -162,9 +164,9 @@ def _wanted(view: View, budget: PodDisruptionBudget, pods: Sequence[Pod]) -> tup
     for pod in pods:
         if controller_of(pod) is None:
             continue
-        workload = _scaled(view, pod)
+        workload = _scalable_owner(view, pod)
         if workload is None:
-            return 0, 0, f"found no controller with a number of replicas for pod {pod.metadata.name}"
+            return 0, 0, f"found no scalable controller for pod {pod.metadata.name}"
         replicas[workload.metadata.uid] = workload.spec.replicas or 0  # type: ignore[attr-defined]
     expected = sum(replicas.values())
     if min_available is not None:
@@ -172,11 +174,11 @@ def _wanted(view: View, budget: PodDisruptionBudget, pods: Sequence[Pod]) -> tup
     return expected, max(0, expected - resolve_percentage(max_unavailable, expected, up=True)), ""
 
 
-def _scaled(view: View, pod: Pod) -> Object | None:
-    """Return the top workload that sets the number of such pods: a Deployment, not its ReplicaSet."""
+def _scalable_owner(view: View, pod: Pod) -> Object | None:
+    """Return the pod's topmost scalable owner, such as the Deployment rather than its ReplicaSet."""
     scalable: Object | None = None
     below: Object = pod
-    seen: set[str] = set()  # users write references, and may write them in a circle
+    seen: set[str] = set()  # user-written owner references can form a cycle
     while (owner := controller_of(below)) is not None and owner.uid not in seen:
         seen.add(owner.uid)
         stored = view.stored(owner.kind, pod.metadata.namespace, owner.name)
@@ -188,8 +190,10 @@ def _scaled(view: View, pod: Pod) -> Object | None:
     return scalable
 
 
-def _told(status: PodDisruptionBudgetStatus, problem: str, now: datetime) -> PodDisruptionBudgetStatus:
-    """Return the status with the condition that fits it."""
+def _with_allowed_condition(
+    status: PodDisruptionBudgetStatus, problem: str, now: datetime
+) -> PodDisruptionBudgetStatus:
+    """Return the status with a matching DisruptionAllowed condition."""
     allowed = status.disruptions_allowed > 0
     reason = SYNC_FAILED if problem else "SufficientPods" if allowed else "InsufficientPods"
     before = allowed_condition(status)
@@ -214,9 +218,8 @@ def _problem(status: PodDisruptionBudgetStatus) -> str:
     return condition.message if condition is not None else ""
 
 
-def _refused(budget: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> TooManyRequests:
-    """Return the error as kubectl knows it, which retries by itself every five seconds and must not be told to wait
-    before."""
+def _eviction_error(budget: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> TooManyRequests:
+    """Return the error that kubectl expects. It has no Retry-After, because kubectl retries every five seconds."""
     name = budget.metadata.name
     message = _problem(status) or (
         f"The disruption budget {name} needs {status.desired_healthy} healthy pods and has {status.current_healthy}"
@@ -230,10 +233,7 @@ def _refused(budget: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> 
 
 
 def with_disruption_target(pod: Pod, reason: str, message: str, now: datetime) -> Pod:
-    """Add the condition DisruptionTarget.
-
-    The first reason stays, and a pod that has ended already keeps its own status.
-    """
+    """Add the DisruptionTarget condition, unless the pod already has it or has finished."""
     is_marked = has_condition(pod, _TARGET)
     if is_marked or pod.has_finished:
         return pod

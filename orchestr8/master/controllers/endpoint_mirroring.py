@@ -1,7 +1,7 @@
-"""Mirror Endpoints that users write for a Service without selector into the EndpointSlices that nodes route by. Pure.
+"""Mirror the user-written Endpoints of a selectorless Service into EndpointSlices, which nodes route by. Pure.
 
-Each subset becomes one slice for each family of addresses. A user who writes slices himself says so by the label
-``endpointslice.kubernetes.io/skip-mirror: "true"`` on his Endpoints.
+Each subset becomes one slice per address family. Users who write their own slices opt out with the label
+``endpointslice.kubernetes.io/skip-mirror: "true"`` on the Endpoints.
 
 Source: Kubernetes, "EndpointSlices" (EndpointSlice mirroring).
 """
@@ -33,11 +33,11 @@ from orchestr8.store.view import Change, View
 
 SKIP_MIRROR = "endpointslice.kubernetes.io/skip-mirror"
 _MIRROR = "endpointslicemirroring-controller.k8s.io"
-_ADDRESSES = 1_000  # of a subset; the rest is left out, as in Kubernetes
+_ADDRESSES_MAX = 1_000  # per subset; further addresses are dropped, as in Kubernetes
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the slices of one Endpoints object, also when that is gone and left its slices behind."""
+    """Reconcile the slices of one Endpoints object, or delete them if it no longer exists."""
     endpoints = view.get(Endpoints, key.namespace, key.name)
     service = view.get(Service, key.namespace, key.name)
     is_mirrored = (
@@ -47,11 +47,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         and service is not None
         and not service.spec.selector
     )
-    wanted = {each.metadata.name: each for each in _slices(endpoints)} if endpoints is not None and is_mirrored else {}
+    desired = {each.metadata.name: each for each in _slices(endpoints)} if endpoints is not None and is_mirrored else {}
     writes: list[Write] = []
     selector = selectors.from_labels({SERVICE_NAME: key.name, MANAGED_BY: _MIRROR})
     for stored in view.matching(EndpointSlice, key.namespace, selector):
-        new = wanted.pop(stored.metadata.name, None)
+        new = desired.pop(stored.metadata.name, None)
         if new is None or new.address_type != stored.address_type:
             writes.append(Remove(stored))
         elif (new.endpoints, new.ports, new.metadata.labels) != (
@@ -61,11 +61,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         ):
             labelled = with_metadata(stored, labels=new.metadata.labels)
             writes.append(Update(msgspec.structs.replace(labelled, endpoints=new.endpoints, ports=new.ports)))
-    return Plan((*writes, *map(Create, wanted.values())))
+    return Plan((*writes, *map(Create, desired.values())))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield the Endpoints of that name; for a slice that is mirrored, the Endpoints behind it."""
+    """Yield the Endpoints with the changed object's name, or the source of a changed mirrored slice."""
     kind, namespace, name = change.key
     if kind != "EndpointSlice":
         yield Key("Endpoints", namespace, name)
@@ -94,7 +94,7 @@ def _slices(endpoints: Endpoints) -> Iterator[EndpointSlice]:
                         owner_references=(owner_reference(endpoints),),
                     ),
                     address_type=family,
-                    endpoints=tuple(members[:_ADDRESSES]),
+                    endpoints=tuple(members[:_ADDRESSES_MAX]),
                     ports=tuple(
                         SliceEndpointPort(
                             name=port.name or "", port=port.port, protocol=port.protocol, app_protocol=port.app_protocol

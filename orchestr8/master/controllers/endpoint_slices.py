@@ -1,7 +1,7 @@
 """Distribute the endpoints of a Service over EndpointSlices.
 
-Each family and set of ports that its pods answer on has slices of its own. Endpoints stay in the slice that they are in
-and new ones fill the gaps, so one change rewrites one slice.
+Each combination of address family and ports has its own slices. Existing endpoints stay in their slice and new ones
+fill the gaps, so one change rewrites only one slice.
 
 Source: Kubernetes, "EndpointSlices" (distribution of EndpointSlices).
 """
@@ -40,17 +40,14 @@ _SAME_ZONE = ("PreferClose", "PreferSameZone", "PreferSameNode")
 
 
 def slice_writes(
-    service: Service, slices: list[EndpointSlice], wanted: dict[Group, dict[str, Endpoint]]
+    service: Service, slices: list[EndpointSlice], desired: dict[Group, dict[str, Endpoint]]
 ) -> Iterator[Write]:
-    """Yield the writes that make the Service's slices hold ``wanted``: pod uid to endpoint, for each group.
-
-    ``slices``: those that exist.
-    """
+    """Yield the writes that bring the existing ``slices`` to ``desired``, which maps group -> pod uid -> endpoint."""
     labels = _labels(service)
     taken = {each.metadata.name for each in slices}
-    # One empty slice says that the Service is known and nobody answers.
+    # A Service without endpoints gets one empty slice, which shows that it has been reconciled.
     no_endpoints: dict[Group, dict[str, Endpoint]] = {((service.spec.ip_families or ("IPv4",))[0], ()): {}}
-    for group, endpoints in (wanted or no_endpoints).items():
+    for group, endpoints in (desired or no_endpoints).items():
         existing = [each for each in slices if (each.address_type, each.ports) == group]
         slices = [each for each in slices if (each.address_type, each.ports) != group]
         yield from _group_writes(service, labels, group, endpoints, existing, taken)
@@ -66,8 +63,7 @@ def _group_writes(
     slices: list[EndpointSlice],
     taken: set[str],
 ) -> Iterator[Write]:
-    """Yield the writes for the slices of one group: what stays keeps its slice, new endpoints fill the gaps, then
-    new slices."""
+    """Yield the writes for one group. New endpoints fill the gaps in existing slices before new slices are created."""
     unplaced = dict(endpoints)
     filled: list[tuple[EndpointSlice, list[Endpoint]]] = []
     for each in slices:
@@ -75,9 +71,9 @@ def _group_writes(
         filled.append((each, [unplaced.pop(uid) for uid in uids if uid in unplaced]))
     waiting = list(unplaced.values())
     for _, members in filled:
-        free_places = max(0, SLICE_ENDPOINTS - len(members))
-        members.extend(waiting[:free_places])
-        waiting = waiting[free_places:]
+        free_slots = max(0, SLICE_ENDPOINTS - len(members))
+        members.extend(waiting[:free_slots])
+        waiting = waiting[free_slots:]
     used = [(each, members) for each, members in filled if members] or filled[:1]
     for each, members in filled:
         if (each, members) not in used:
@@ -116,7 +112,7 @@ def _labels(service: Service) -> dict[str, str]:
 
 
 def _slice_name(service: Service, taken: set[str]) -> str:
-    """Return the first free name of a row that the Service's uid decides, so that no randomness is needed."""
+    """Return the first free name in a sequence derived from the Service's uid, which avoids randomness."""
     number = 0
     while True:
         digest = hashlib.blake2b(f"{service.metadata.uid}/{number}".encode(), digest_size=4).hexdigest()[:5]
@@ -127,12 +123,12 @@ def _slice_name(service: Service, taken: set[str]) -> str:
 
 
 def zone_of(node: Any) -> str:
-    """Return the node's zone; "" for a node without one, or None."""
+    """Return the node's zone, or "" if it has none or ``node`` is None."""
     return node.metadata.labels.get(ZONE_LABEL, "") if isinstance(node, Node) else ""
 
 
 def hints(service: Service, node: str, zone: str) -> EndpointHints | None:
-    """Return the hints for an endpoint on ``node`` in ``zone`` ("": none), or None when every node may use it alike."""
+    """Return the topology hints for an endpoint on ``node`` in ``zone`` ("" if none), or None if it needs none."""
     distribution = service.spec.traffic_distribution
     nodes = (ForNode(name=node),) if distribution == "PreferSameNode" and node else ()
     zones = (ForZone(name=zone),) if distribution in _SAME_ZONE and zone else ()

@@ -1,7 +1,7 @@
-"""Maintain the EndpointSlices (what nodes route by) and Endpoints (what people read) of each Service.
+"""Maintain each Service's EndpointSlices, which nodes route by, and its Endpoints, which users read.
 
-A pod is an endpoint while it has an address and has not finished. It is ready when its Ready condition says so and it
-is not being deleted; ``serving`` leaves the deletion out of account. A Service without selector is left to its user.
+A pod is an endpoint while it has an IP address and has not finished. The endpoint is ``serving`` when the pod is Ready,
+and ``ready`` when the pod is also not terminating. Users manage the endpoints of Services without a selector.
 
 Source: Kubernetes, "EndpointSlices".
 """
@@ -46,7 +46,7 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update, Write
 from orchestr8.store.view import Change, View
 
-# Endpoints objects above this are cut, as Kubernetes cuts them at 1,000: they are rewritten whole at every change.
+# Larger Endpoints objects are truncated (Kubernetes truncates at 1,000), because every change rewrites them in full.
 ENDPOINTS_ADDRESSES = 250
 _ENDPOINTS_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _ENDPOINTS_MANAGER = "endpoint-controller"
@@ -54,7 +54,7 @@ _OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 
 
 class PodEndpoint(msgspec.Struct, frozen=True):
-    """Holds one pod of a Service with its address of one family, and the ports it answers on."""
+    """One pod of a Service, with its address in one family and its resolved ports."""
 
     pod: Pod
     family: str
@@ -63,7 +63,7 @@ class PodEndpoint(msgspec.Struct, frozen=True):
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the endpoints of one Service, also when that is gone and left its Endpoints behind."""
+    """Reconcile the endpoints of one Service, or delete its Endpoints if the Service no longer exists."""
     service = view.get(Service, key.namespace, key.name)
     existing = view.get(Endpoints, key.namespace, key.name)
     if service is None:
@@ -71,26 +71,26 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         return Plan((Remove(existing),)) if existing is not None and ours else NOTHING
     if service.metadata.deletion_timestamp is not None or not service.spec.selector:
         return NOTHING
-    answering = [] if service.spec.type == "ExternalName" else _answering(view, service)
+    pod_endpoints = [] if service.spec.type == "ExternalName" else _collect_endpoints(view, service)
     slices = [
         each
         for each in view.matching(EndpointSlice, key.namespace, selectors.from_labels({SERVICE_NAME: key.name}))
         if each.metadata.labels.get(MANAGED_BY) == MANAGER and each.metadata.deletion_timestamp is None
     ]
-    wanted: dict[Group, dict[str, Endpoint]] = {}
-    for each in answering:
-        wanted.setdefault((each.family, each.ports), {})[each.pod.metadata.uid] = each.endpoint
-    primary = [each for each in answering if each.family == _families(service)[0]]
-    return Plan((*slice_writes(service, slices, wanted), *_endpoints_writes(service, existing, primary)))
+    desired: dict[Group, dict[str, Endpoint]] = {}
+    for each in pod_endpoints:
+        desired.setdefault((each.family, each.ports), {})[each.pod.metadata.uid] = each.endpoint
+    primary = [each for each in pod_endpoints if each.family == _families(service)[0]]
+    return Plan((*slice_writes(service, slices, desired), *_endpoints_writes(service, existing, primary)))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a Service's own key; for a pod, the Services that select it, if anything they depend on changed."""
+    """Yield the Services whose endpoints the change can affect."""
     kind, namespace, name = change.key
     if kind == "Pod":
         before = change.before.obj if change.before is not None else None
         after = change.after.obj if change.after is not None else None
-        if _outline(before) != _outline(after):
+        if _relevant_fields(before) != _relevant_fields(after):
             labels = [pod.metadata.labels for pod in (before, after) if isinstance(pod, Pod)]
             for each in labels if labels[0] != labels[-1] else labels[:1]:
                 yield from map(key_of, view.services_selecting(namespace, each))
@@ -111,8 +111,8 @@ def all_keys(view: View) -> Iterator[Key]:
             yield Key("Service", stored.key.namespace, stored.key.name)
 
 
-def _outline(pod: Any) -> Any:
-    """Return what endpoints depend on in a pod: nothing until it has an address."""
+def _relevant_fields(pod: Any) -> Any:
+    """Return the fields of a pod that endpoints depend on, or None until it has an IP address."""
     if not isinstance(pod, Pod) or not pod.status.pod_ip:
         return None
     meta, finished = pod.metadata, pod.has_finished
@@ -121,10 +121,10 @@ def _outline(pod: Any) -> Any:
     return (meta.labels, meta.uid, terminating, pod.spec.node_name, addresses, finished, pod.is_ready)
 
 
-# -- who answers ----------------------------------------------------------------------------------------------
+# -- Pod endpoints --
 
 
-def _answering(view: View, service: Service) -> list[PodEndpoint]:
+def _collect_endpoints(view: View, service: Service) -> list[PodEndpoint]:
     endpoints: list[PodEndpoint] = []
     families = _families(service)
     selector = selectors.from_labels(service.spec.selector)
@@ -156,8 +156,8 @@ def _families(service: Service) -> tuple[str, ...]:
 
 
 def _address(pod: Pod, family: str) -> str:
-    every = (pod.status.pod_ip or "", *(each.ip for each in pod.status.pod_ips))
-    return next((ip for ip in every if ip and (":" in ip) == (family == "IPv6")), "")
+    ips = (pod.status.pod_ip or "", *(each.ip for each in pod.status.pod_ips))
+    return next((ip for ip in ips if ip and (":" in ip) == (family == "IPv6")), "")
 
 
 def _reference(pod: Pod) -> ObjectReference:
@@ -168,7 +168,7 @@ def _reference(pod: Pod) -> ObjectReference:
 def _ports(service: Service, pod: Pod) -> Ports:
     ports: list[SliceEndpointPort] = []
     for port in service.spec.ports:
-        number = _target(port, pod)
+        number = _target_port(port, pod)
         if number is not None:
             protocol = port.protocol or "TCP"
             ports.append(
@@ -177,8 +177,8 @@ def _ports(service: Service, pod: Pod) -> Ports:
     return tuple(ports)
 
 
-def _target(port: ServicePort, pod: Pod) -> int | None:
-    """Return the pod's port, or None when it has no port of that name."""
+def _target_port(port: ServicePort, pod: Pod) -> int | None:
+    """Return the target port number, or None if the pod has no port with that name."""
     target = port.target_port
     if not isinstance(target, str) or not target:
         return target if isinstance(target, int) and target else port.port
@@ -192,17 +192,21 @@ def _target(port: ServicePort, pod: Pod) -> int | None:
 # -- Endpoints ----------------------------------------------------------------------------------------------------
 
 
-def _endpoints_writes(service: Service, existing: Endpoints | None, answering: list[PodEndpoint]) -> Iterator[Write]:
-    # Of too many those are shown that take traffic.
-    shown = (
-        sorted(answering, key=_not_ready)[:ENDPOINTS_ADDRESSES] if len(answering) > ENDPOINTS_ADDRESSES else answering
+def _endpoints_writes(
+    service: Service, existing: Endpoints | None, pod_endpoints: list[PodEndpoint]
+) -> Iterator[Write]:
+    # If there are too many endpoints, keep the ready ones.
+    included = (
+        sorted(pod_endpoints, key=_not_ready)[:ENDPOINTS_ADDRESSES]
+        if len(pod_endpoints) > ENDPOINTS_ADDRESSES
+        else pod_endpoints
     )
     meta = existing.metadata if existing is not None else ObjectMeta()
     labels = {**service.metadata.labels, _ENDPOINTS_MANAGED_BY: _ENDPOINTS_MANAGER}
     if service.spec.is_headless:
         labels[HEADLESS] = ""
     annotations = {name: text for name, text in meta.annotations.items() if name != _OVER_CAPACITY}
-    if len(shown) < len(answering):
+    if len(included) < len(pod_endpoints):
         annotations[_OVER_CAPACITY] = "truncated"
     changed = Endpoints(
         metadata=msgspec.structs.replace(
@@ -212,7 +216,7 @@ def _endpoints_writes(service: Service, existing: Endpoints | None, answering: l
             labels=labels,
             annotations=annotations,
         ),
-        subsets=_subsets([each for each in shown if each.ports or not service.spec.ports]),
+        subsets=_subsets([each for each in included if each.ports or not service.spec.ports]),
     )
     if existing is None:
         yield Create(changed)
@@ -220,9 +224,9 @@ def _endpoints_writes(service: Service, existing: Endpoints | None, answering: l
         yield Update(changed)
 
 
-def _subsets(answering: list[PodEndpoint]) -> tuple[EndpointSubset, ...]:
+def _subsets(pod_endpoints: list[PodEndpoint]) -> tuple[EndpointSubset, ...]:
     groups: dict[Ports, tuple[list[EndpointAddress], list[EndpointAddress]]] = {}
-    for each in answering:
+    for each in pod_endpoints:
         conditions = each.endpoint.conditions
         ready = conditions is not None and bool(conditions.ready)
         if conditions is not None and conditions.terminating and not ready:
@@ -249,8 +253,8 @@ def _subsets(answering: list[PodEndpoint]) -> tuple[EndpointSubset, ...]:
     )
 
 
-def _not_ready(answering: PodEndpoint) -> bool:
-    conditions = answering.endpoint.conditions
+def _not_ready(endpoint: PodEndpoint) -> bool:
+    conditions = endpoint.endpoint.conditions
     return conditions is None or not conditions.ready
 
 

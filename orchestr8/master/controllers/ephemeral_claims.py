@@ -1,7 +1,7 @@
-"""Create the claims of pods' generic ephemeral volumes: made for one pod, owned by it, and deleted with it.
+"""Create the claims for generic ephemeral volumes. Each claim is owned by one pod and deleted with it.
 
-Source: Kubernetes, "Ephemeral Volumes" (the claim is named after the pod and the volume; one of that name that belongs
-to somebody else is left alone, and the pod waits).
+The claim is named after the pod and the volume. If a claim with that name has another owner, it is left unchanged and
+the pod waits. Source: Kubernetes, "Ephemeral Volumes".
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the claims of one pod."""
+    """Reconcile the ephemeral claims of one pod."""
     pod = view.get(Pod, key.namespace, key.name)
     if pod is None or not is_active(pod):
         return NOTHING
     writes: list[Write] = []
-    notes: list[PlannedEvent] = []
+    events: list[PlannedEvent] = []
     for volume in pod.spec.volumes:
         template = volume.ephemeral.volume_claim_template if volume.ephemeral is not None else None
         if template is None:
@@ -38,15 +38,15 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
             writes.append(Create(apply_defaults(_claim(pod, name, template))))
         elif not is_made_for(claim, pod) and claim.metadata.deletion_timestamp is None and not pod.spec.node_name:
             message = f'PVC "{name}" was not created for the pod: delete it, or rename the pod or the volume'
-            notes.append(PlannedEvent(pod, "Warning", "FailedBinding", message))
-    return Plan(tuple(writes), tuple(notes))
+            events.append(PlannedEvent(pod, "Warning", "FailedBinding", message))
+    return Plan(tuple(writes), tuple(events))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a new pod, and the pod whose claim was deleted."""
+    """Yield a new pod, or the pod whose claim was deleted."""
     if change.key.kind == "Pod":
         pod = change.after.obj if change.after is not None else None
-        if change.before is None and isinstance(pod, Pod) and _has_own(pod):
+        if change.before is None and isinstance(pod, Pod) and _has_ephemeral_volume(pod):
             yield change.key
     elif change.after is None and change.before is not None:
         for owner in change.before.obj.metadata.owner_references:
@@ -55,10 +55,10 @@ def affected(change: Change, view: View) -> Iterator[Key]:
 
 
 def all_keys(view: View) -> Iterator[Key]:
-    return (key_of(pod) for pod in view.list(Pod) if _has_own(pod))
+    return (key_of(pod) for pod in view.list(Pod) if _has_ephemeral_volume(pod))
 
 
-def _has_own(pod: Pod) -> bool:
+def _has_ephemeral_volume(pod: Pod) -> bool:
     return any(volume.ephemeral is not None for volume in pod.spec.volumes)
 
 

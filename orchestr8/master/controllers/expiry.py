@@ -1,6 +1,6 @@
-"""Delete what has served its time: Events, finished pods and certificate signing requests. Pure.
+"""Delete expired Events, finished pods and certificate signing requests. Pure.
 
-Each class is one controller: registry.py lists them.
+Each class is one controller, listed in registry.py.
 """
 
 from __future__ import annotations
@@ -21,31 +21,31 @@ from orchestr8.store.view import Change, View
 FINISHED_PODS_KEPT = 1_000
 DECIDED_REQUEST_KEPT, PENDING_REQUEST_KEPT = timedelta(hours=1), timedelta(hours=24)
 POD_REQUEST_KEPT = timedelta(minutes=30)
-_REMOVED_AT_ONCE = 500
-_LOOK_SECONDS = 60  # events are old or not; nobody needs to know to the second
+_DELETE_BATCH_SIZE = 500
+_CHECK_INTERVAL_SECONDS = 60  # event expiry does not need to be precise
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _ALL_EVENTS = Key("Event", "", "")
 _ALL_PODS = Key("Pod", "", "")
 
 
 class Events:
-    """Deletes Events not seen for limits.EVENT_KEEP_SECONDS, and the oldest above limits.EVENTS_KEPT.
+    """Controller that deletes Events not seen for limits.EVENT_KEEP_SECONDS, and the oldest above limits.EVENTS_KEPT.
 
     Source: Kubernetes keeps Events for an hour (kube-apiserver, event-ttl).
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan all Events at once; ``key`` is always the same."""
+        """Reconcile all Events at once; ``key`` is constant."""
         events = sorted(view.list(Event), key=_last_seen)
         if not events:
             return NOTHING
         oldest_kept = now.wall - timedelta(seconds=limits.EVENT_KEEP_SECONDS)
         surplus = len(events) - limits.EVENTS_KEPT
         old = [each for index, each in enumerate(events) if index < surplus or _last_seen(each) < oldest_kept]
-        seconds = 0.0 if len(old) > _REMOVED_AT_ONCE else _LOOK_SECONDS
+        seconds = 0.0 if len(old) > _DELETE_BATCH_SIZE else _CHECK_INTERVAL_SECONDS
         return Plan(
-            tuple(Remove(each) for each in old[:_REMOVED_AT_ONCE]),
+            tuple(Remove(each) for each in old[:_DELETE_BATCH_SIZE]),
             wake_at=now.wall + timedelta(seconds=seconds),
         )
 
@@ -60,18 +60,18 @@ class Events:
 
 
 class FinishedPods:
-    """Deletes the oldest finished pods above FINISHED_PODS_KEPT, so that repeated failures do not fill the store.
+    """Controller that deletes the oldest finished pods above FINISHED_PODS_KEPT, so failures cannot fill the store.
 
     Source: Kubernetes, "Pod Lifecycle" (pod garbage collection; its threshold is 12,500).
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan all pods at once; ``key`` is always the same."""
+        """Reconcile all pods at once; ``key`` is constant."""
         finished = [pod for pod in view.list(Pod) if pod.has_finished]
         surplus = max(0, len(finished) - FINISHED_PODS_KEPT)
-        oldest = sorted(finished, key=_age)[: min(surplus, _REMOVED_AT_ONCE)]
-        return Plan(tuple(Remove(pod) for pod in oldest), wake_at=now.wall if surplus > _REMOVED_AT_ONCE else None)
+        oldest = sorted(finished, key=_age)[: min(surplus, _DELETE_BATCH_SIZE)]
+        return Plan(tuple(Remove(pod) for pod in oldest), wake_at=now.wall if surplus > _DELETE_BATCH_SIZE else None)
 
     @staticmethod
     def affected(change: Change, view: View) -> Iterator[Key]:
@@ -85,21 +85,22 @@ class FinishedPods:
 
 
 class CertificateRequests:
-    """Deletes certificate signing requests: decided ones after an hour, others after a day.
+    """Controller that deletes certificate signing requests an hour after a decision, or after a day if pending.
 
-    Whoever asked has his certificate by then. Source: Kubernetes, "Certificates and Certificate Signing Requests".
+    The requester has fetched the certificate by then. Source: Kubernetes, "Certificates and Certificate Signing
+    Requests".
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan one request."""
+        """Reconcile one CertificateSigningRequest."""
         request = view.get(CertificateSigningRequest, "", key.name)
         if request is None:
             return NOTHING
         times = [each.last_update_time for each in request.status.conditions if each.last_update_time is not None]
         since = max(times, default=request.metadata.creation_timestamp or now.wall)
-        ends = since + (DECIDED_REQUEST_KEPT if times else PENDING_REQUEST_KEPT)
-        return Plan((Remove(request),)) if ends <= now.wall else Plan((), wake_at=ends)
+        expires_at = since + (DECIDED_REQUEST_KEPT if times else PENDING_REQUEST_KEPT)
+        return Plan((Remove(request),)) if expires_at <= now.wall else Plan((), wake_at=expires_at)
 
     @staticmethod
     def affected(change: Change, view: View) -> Iterator[Key]:
@@ -113,16 +114,16 @@ class CertificateRequests:
 
 
 class PodCertificateRequests:
-    """Deletes the requests for pods' certificates after half an hour. A node that still waits asks again."""
+    """Controller that deletes PodCertificateRequests after 30 minutes. A node that is still waiting creates another."""
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Plan one request."""
+        """Reconcile one PodCertificateRequest."""
         request = view.get(PodCertificateRequest, key.namespace, key.name)
         if request is None:
             return NOTHING
-        ends = (request.metadata.creation_timestamp or now.wall) + POD_REQUEST_KEPT
-        return Plan((Remove(request),)) if ends <= now.wall else Plan((), wake_at=ends)
+        expires_at = (request.metadata.creation_timestamp or now.wall) + POD_REQUEST_KEPT
+        return Plan((Remove(request),)) if expires_at <= now.wall else Plan((), wake_at=expires_at)
 
     @staticmethod
     def affected(change: Change, view: View) -> Iterator[Key]:
@@ -135,7 +136,9 @@ class PodCertificateRequests:
 
 
 def _last_seen(event: Event) -> datetime:
-    """Return the latest of the event's times. Its creation counts: the others come from the reporter's clock."""
+    """Return the event's latest timestamp. The creation time is included because the others use the reporter's
+    clock.
+    """
     series = event.series.last_observed_time if event.series is not None else None
     times = (series, event.last_timestamp, event.event_time, event.metadata.creation_timestamp)
     return max(filter(None, times), default=_EPOCH)

@@ -1,6 +1,6 @@
-"""Offer pods the extended resources that somebody has written into a node's capacity. Pure.
+"""Copy the extended resources that a user has added to a node's capacity into its allocatable. Pure.
 
-Source: Kubernetes, "Advertise Extended Resources for a Node", where the kubelet does this.
+Source: Kubernetes, "Advertise Extended Resources for a Node". There the kubelet does this.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one node: of such resources, allocatable has what capacity has."""
+    """Reconcile one node, so that its allocatable has the same extended resources as its capacity."""
     node = view.get(Node, "", key.name)
-    if node is None or not _lags(node):
+    if node is None or not _is_out_of_sync(node):
         return NOTHING
     status = node.status
     before = advertised(node, status.allocatable)
@@ -29,7 +29,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 
 
 def affected(changed: Change, view: View) -> Iterator[Key]:
-    if changed.after is not None and isinstance(node := changed.after.obj, Node) and _lags(node):
+    if changed.after is not None and isinstance(node := changed.after.obj, Node) and _is_out_of_sync(node):
         yield changed.key
 
 
@@ -37,7 +37,7 @@ def all_keys(view: View) -> Iterator[Key]:
     return (stored.key for stored in view.stored_list("Node"))
 
 
-def _lags(node: Node) -> bool:
+def _is_out_of_sync(node: Node) -> bool:
     status = node.status
-    # Without any allocatable the scheduler goes by the capacity.
+    # If allocatable is empty, the scheduler uses the capacity.
     return bool(status.allocatable) and advertised(node, status.capacity) != advertised(node, status.allocatable)

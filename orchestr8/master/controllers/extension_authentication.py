@@ -1,6 +1,6 @@
-"""Publish how other API servers recognise the cluster's users and masters, and the Role to read that. Pure.
+"""Publish the authentication settings for extension API servers, and the Role that can read them. Pure.
 
-Programs built on Kubernetes' apiserver library read kube-system/extension-apiserver-authentication when they start.
+Programs built on Kubernetes' apiserver library read kube-system/extension-apiserver-authentication at startup.
 Source: Kubernetes, "Configure the Aggregation Layer".
 """
 
@@ -33,11 +33,11 @@ _READER = Role(
         ),
     ),
 )
-_FOLLOWED = frozenset({_KEY, key_of(_READER), Key("Namespace", "", _KEY.namespace), record.KEY})
+_WATCHED_KEYS = frozenset({_KEY, key_of(_READER), Key("Namespace", "", _KEY.namespace), record.KEY})
 
 
 def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
-    """Plan the ConfigMap and the Role; ``key`` is always the same."""
+    """Reconcile the ConfigMap and the Role; ``key`` is constant."""
     if trust is None or view.get(Namespace, "", _KEY.namespace) is None:
         return NOTHING
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
@@ -64,7 +64,7 @@ def decide(view: View, key: Key, now: Moment, trust: Trust | None) -> Plan:
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    if change.key in _FOLLOWED:
+    if change.key in _WATCHED_KEYS:
         yield _KEY
 
 

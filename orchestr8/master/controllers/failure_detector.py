@@ -1,12 +1,12 @@
-"""Decide whether a silent node is dead, and how long its pods wait for it. Pure.
+"""Decide whether a node that stopped sending heartbeats is dead, and when to evict its pods. Pure.
 
-Silence of a worker proves little: its host may be busy, or the worker was killed and is being restarted. So a node
-counts as dead only when its host answers nobody who probes it: its pods are replaced at once then. One that still
-answers has limits.ANSWERING_EVICTION_SECONDS. After a power cut of the whole site hosts boot in any order: one that no
-master has heard since all of them started is waited for as long as Kubernetes would.
+Missed heartbeats prove little: the host may be busy, or the worker may be restarting. A node therefore counts as dead
+only when its host responds to no probe, and its pods are then replaced immediately. If the host still responds, the
+pods wait for limits.ANSWERING_EVICTION_SECONDS. After a site-wide power failure hosts boot in any order, so a node that
+no master has seen since the masters started gets Kubernetes' longer default delay.
 
-Silence is measured in monotonic seconds since the last heartbeat or the begin of this term of leadership, whichever is
-later: neither a clock step nor a new leader makes a node look dead.
+Silence is measured in monotonic seconds since the last heartbeat or the start of this leadership term, whichever is
+later. Neither a clock step nor a leader change can make a node appear dead.
 """
 
 from __future__ import annotations
@@ -21,28 +21,27 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 
-_NOBODY = ""  # no node has this name
+_NO_NODE = ""  # no node has this name
 
 
 class HeartbeatTimes(Protocol):
-    """Knows when each node was last heard of."""
+    """Source of each node's last heartbeat time."""
 
     def last_seen(self, node: str) -> float:
-        """Return the monotonic time of the last heartbeat; for a node never heard of, since when this master
-        listens."""
+        """Return the monotonic time of the last heartbeat or, if there was none, when this master started listening."""
         ...
 
     def expected_until(self, node: str) -> float:
-        """Return until which monotonic time the node's silence is expected, as its worker is being restarted."""
+        """Return the monotonic time until which missed heartbeats are expected because the worker is restarting."""
         ...
 
 
 class HostEvidence(msgspec.Struct, frozen=True):
-    """Holds what probes say of a silent node's host, in monotonic seconds.
+    """Probe results for the host of a silent node. Times are monotonic seconds.
 
-    ``answered_at``: when it answered last. ``unanswered_at``: when the last probe without an answer began.
-    ``worker_was_heard``: whether any master has heard its worker since the masters were started. By default nothing
-    probes: then the silence of the worker decides alone.
+    ``answered_at``: the last response. ``unanswered_at``: the start of the last probe that got no response.
+    ``worker_was_heard``: whether any master has received a heartbeat from the worker since the masters started. The
+    defaults mean that nothing probes the host, so heartbeats alone decide.
     """
 
     answered_at: float = -math.inf
@@ -51,23 +50,23 @@ class HostEvidence(msgspec.Struct, frozen=True):
 
 
 class HostEvidenceSource(Protocol):
-    """Returns the evidence about a node's host."""
+    """Source of probe results for nodes' hosts."""
 
     def evidence(self, node: str) -> HostEvidence: ...
 
 
-class _Unseen:
+class _NoProbes:
     def evidence(self, node: str) -> HostEvidence:
         return HostEvidence()
 
 
-NO_HOST_EVIDENCE: HostEvidenceSource = _Unseen()  # nobody looks
+NO_HOST_EVIDENCE: HostEvidenceSource = _NoProbes()  # used when hosts are not probed
 
 
 class FailureDetector(msgspec.Struct, frozen=True):
-    """Decides about silent nodes during one term of leadership.
+    """Failure detector for one leadership term.
 
-    ``leading_since``: the begin of this term, monotonic. ``eviction_seconds``: the cluster's setting.
+    ``leading_since``: the monotonic start of the term. ``eviction_seconds``: the value from the cluster settings.
     """
 
     heartbeats: HeartbeatTimes
@@ -76,27 +75,30 @@ class FailureDetector(msgspec.Struct, frozen=True):
     hosts: HostEvidenceSource = NO_HOST_EVIDENCE
 
     def silent_seconds(self, node: str, now: Moment) -> float:
-        """Return the time since the last heartbeat that this term could have heard."""
+        """Return the time since the last heartbeat or the start of this term, whichever is later."""
         return now.monotonic_seconds - max(self.heartbeats.last_seen(node), self.leading_since)
 
     def is_silent(self, node: str, now: Moment) -> bool:
         return self.lease_seconds(node, now) <= 0
 
     def lease_seconds(self, node: str, now: Moment) -> float:
-        """Return what is left of the node's lease if it stays silent."""
+        """Return the time until the node's lease expires, unless another heartbeat arrives."""
         remaining = limits.NODE_LEASE_SECONDS - self.silent_seconds(node, now)
         return max(remaining, self.heartbeats.expected_until(node) - now.monotonic_seconds)
 
     def has_heartbeat(self, node: str) -> bool:
-        """Return whether a heartbeat came in this term: that no silence is proven yet does not prove life."""
-        return self.heartbeats.last_seen(node) > max(self.heartbeats.last_seen(_NOBODY), self.leading_since)
+        """Return whether a heartbeat arrived in this term.
+
+        A new leader has not yet missed any heartbeat, which does not mean that the node is alive.
+        """
+        return self.heartbeats.last_seen(node) > max(self.heartbeats.last_seen(_NO_NODE), self.leading_since)
 
     def host_answers(self, node: str, now: Moment) -> bool:
-        """Return whether the host has answered a probe since the worker fell silent."""
+        """Return whether the host has responded to a probe since the worker's last heartbeat."""
         return self.hosts.evidence(node).answered_at > now.monotonic_seconds - self.silent_seconds(node, now)
 
     def eviction_delay_seconds(self, node: str, pod: Pod, now: Moment) -> int:
-        """Return how long after the node's lease the pod waits for it, unless the pod says so itself."""
+        """Return the delay between lease expiry and eviction, for a pod that does not set its own toleration."""
         evidence = self.hosts.evidence(node)
         silent_since = now.monotonic_seconds - self.silent_seconds(node, now)
         is_unmanaged = controller_of(pod) is None and pod.metadata.deletion_timestamp is None
@@ -110,5 +112,5 @@ class FailureDetector(msgspec.Struct, frozen=True):
 
 
 def is_dead(evidence: HostEvidence, silent_since: float, now: float) -> bool:
-    """Return whether the host was probed in vain since its worker fell silent, and has answered nobody for a lease."""
+    """Return whether a probe has failed since the last heartbeat and the host has not responded for a full lease."""
     return evidence.unanswered_at > silent_since and now - evidence.answered_at >= limits.NODE_LEASE_SECONDS

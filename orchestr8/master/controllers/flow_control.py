@@ -1,4 +1,4 @@
-"""Create the priority levels that FlowSchemas may count on, and say of each schema whether its level exists. Pure.
+"""Create the default priority levels, and maintain the Dangling condition of each FlowSchema. Pure.
 
 Source: Kubernetes, "API Priority and Fairness" (defaults).
 """
@@ -43,10 +43,10 @@ _LEVELS = {
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the missing levels, or the condition of one schema. A level that somebody has changed stays so."""
+    """Create the missing levels, or update one schema's condition. Changes to existing levels are preserved."""
     if key != _ALL_LEVELS:
         schema = view.get(FlowSchema, "", key.name)
-        return NOTHING if schema is None else _dangling(view, schema, now)
+        return NOTHING if schema is None else _update_dangling_condition(view, schema, now)
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
         return Plan(wake_at=wake_at)
     return Plan(
@@ -70,7 +70,7 @@ def all_keys(view: View) -> Iterator[Key]:
     yield from (stored.key for stored in view.stored_list("FlowSchema"))
 
 
-def _dangling(view: View, schema: FlowSchema, now: Moment) -> Plan:
+def _update_dangling_condition(view: View, schema: FlowSchema, now: Moment) -> Plan:
     name = schema.spec.priority_level_configuration.name
     exists = view.get(PriorityLevelConfiguration, "", name) is not None
     status, before = str(not exists), find_condition(schema, "Dangling")

@@ -1,9 +1,11 @@
-"""Delete objects whose owner goes: deletion follows owner references.
+"""Delete dependents when their owners are deleted, following owner references.
 
-Background: the owner is gone, and its dependents are deleted. Foreground: the owner carries a finalizer until the
-dependents that block it are gone, or released because they have another owner. Orphan: the references are taken away
-first, then the owner's finalizer. An owner counts as gone when no object of that kind, namespace, name and uid exists;
-owners of a kind that is not served here are ignored.
+- Background: the owner is deleted first, then its dependents.
+- Foreground: a finalizer holds the owner until its blocking dependents are deleted, or released to another owner.
+- Orphan: the owner references are removed first, then the owner's finalizer.
+
+An owner is gone when no object with its kind, namespace, name and uid exists. Owners of a kind that the cluster does
+not serve are ignored.
 
 Source: Kubernetes, "Garbage Collection" and "Owners and Dependents".
 """
@@ -28,22 +30,22 @@ CHANGED_AT_ONCE = 500
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one object, both as an owner that is being deleted and as a dependent."""
+    """Reconcile one object, both as a terminating owner and as a dependent."""
     stored = view.stored(*key)
     if stored is None:
         return NOTHING
     obj = stored.obj
     if obj.metadata.deletion_timestamp is not None:
         if ORPHAN_FINALIZER in obj.metadata.finalizers:
-            return Plan(tuple(_orphan(view, obj)))
+            return Plan(tuple(_orphan_dependents(view, obj)))
         if FOREGROUND_FINALIZER in obj.metadata.finalizers:
-            return Plan(tuple(_foreground(view, obj)))
+            return Plan(tuple(_delete_dependents(view, obj)))
         return NOTHING
-    return _dependent(view, obj)
+    return _reconcile_dependent(view, obj)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield the object itself, its dependents when it is gone, and its owners when one of them may wait for it."""
+    """Yield the changed object, its dependents if it was deleted, and any terminating owners that wait for it."""
     before, after = change.before, change.after
     if after is None and before is not None:
         for dependent in view.owned_by(before.obj.metadata.uid):
@@ -68,7 +70,7 @@ def all_keys(view: View) -> Iterator[Key]:
                 yield stored.key
 
 
-def _orphan(view: View, obj: Object) -> Iterator[Write]:
+def _orphan_dependents(view: View, obj: Object) -> Iterator[Write]:
     dependents = view.owned_by(obj.metadata.uid)
     for dependent in dependents[:CHANGED_AT_ONCE]:
         yield Update(_without_owners(dependent, {obj.metadata.uid}))
@@ -76,23 +78,23 @@ def _orphan(view: View, obj: Object) -> Iterator[Write]:
         yield Update(without_finalizer(obj, ORPHAN_FINALIZER))
 
 
-def _foreground(view: View, obj: Object) -> Iterator[Write]:
+def _delete_dependents(view: View, obj: Object) -> Iterator[Write]:
     uid = obj.metadata.uid
     dependents = view.owned_by(uid)
     if not any(_blocks(dependent, uid) for dependent in dependents):
         yield Update(without_finalizer(obj, FOREGROUND_FINALIZER))
     remaining = [each for each in dependents if each.metadata.deletion_timestamp is None]
     for dependent in remaining[:CHANGED_AT_ONCE]:
-        if not _is_doomed(view, dependent):
+        if not _has_no_live_owner(view, dependent):
             yield Update(_without_owners(dependent, {uid}))
             continue
         blocking = [each for each in view.owned_by(dependent.metadata.uid) if _blocks(each, dependent.metadata.uid)]
-        # What waits for its own dependents already may be an owner of this one: in a circle all would wait for ever.
+        # An object that is already waiting for its dependents may also own this one. Waiting in a cycle would deadlock.
         may_wait = blocking and not any(FOREGROUND_FINALIZER in each.metadata.finalizers for each in blocking)
         yield Remove(dependent, propagation="Foreground" if may_wait else "Background")
 
 
-def _dependent(view: View, obj: Object) -> Plan:
+def _reconcile_dependent(view: View, obj: Object) -> Plan:
     owners = obj.metadata.owner_references
     deleted_owners = {owner.uid for owner in owners if _is_gone(view, obj, owner)}
     if not deleted_owners:
@@ -102,12 +104,12 @@ def _dependent(view: View, obj: Object) -> Plan:
     return Plan((Update(_without_owners(obj, deleted_owners)),))
 
 
-def _is_doomed(view: View, obj: Object) -> bool:
-    """Return whether every owner is gone, or waits for its dependents to go."""
+def _has_no_live_owner(view: View, obj: Object) -> bool:
+    """Return whether every owner is gone or is being deleted in the foreground."""
     for owner in obj.metadata.owner_references:
         if _is_gone(view, obj, owner):
             continue
-        stored_owner = _resolve(view, obj, owner)
+        stored_owner = _resolve_owner(view, obj, owner)
         if stored_owner is None or FOREGROUND_FINALIZER not in stored_owner.metadata.finalizers:
             return False
     return True
@@ -118,12 +120,12 @@ def _blocks(dependent: Object, uid: str) -> bool:
 
 
 def _is_gone(view: View, obj: Object, owner: OwnerReference) -> bool:
-    stored_owner = _resolve(view, obj, owner)
+    stored_owner = _resolve_owner(view, obj, owner)
     return stored_owner.metadata.uid != owner.uid if stored_owner is not None else _is_served(view, owner)
 
 
 def _is_served(view: View, owner: OwnerReference) -> bool:
-    if _builtin(owner):
+    if _is_builtin(owner):
         return True
     group, _, version = owner.api_version.rpartition("/")
     return any(
@@ -134,26 +136,26 @@ def _is_served(view: View, owner: OwnerReference) -> bool:
     )
 
 
-def _builtin(owner: OwnerReference) -> bool:
+def _is_builtin(owner: OwnerReference) -> bool:
     try:
         return kinds.by_name(owner.kind).api_version == owner.api_version
     except NotFound:
         return False
 
 
-def _resolve(view: View, obj: Object, owner: OwnerReference) -> Object | None:
-    """Return the stored owner, which is in the namespace of its dependent, or in none.
+def _resolve_owner(view: View, obj: Object, owner: OwnerReference) -> Object | None:
+    """Return the stored owner, which is either in the dependent's namespace or cluster-scoped.
 
-    A custom kind is found without its definition.
+    The lookup of a custom kind does not need its definition.
     """
-    name = owner.kind if _builtin(owner) else kind_name(owner.kind, owner.api_version)
+    name = owner.kind if _is_builtin(owner) else kind_name(owner.kind, owner.api_version)
     stored = view.stored(name, obj.metadata.namespace, owner.name) or view.stored(name, "", owner.name)
     return stored.obj if stored is not None else None
 
 
 def _waiting_owners(view: View, obj: Object) -> Iterator[Key]:
     for owner in obj.metadata.owner_references:
-        stored_owner = _resolve(view, obj, owner)
+        stored_owner = _resolve_owner(view, obj, owner)
         if stored_owner is not None and stored_owner.metadata.deletion_timestamp is not None:
             yield key_of(stored_owner)
 

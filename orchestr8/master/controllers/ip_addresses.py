@@ -1,6 +1,6 @@
-"""Publish the range of Services as the ServiceCIDR ``kubernetes``, and each cluster IP as an IPAddress. Pure.
+"""Publish the Service range as the ServiceCIDR ``kubernetes``, and each cluster IP as an IPAddress. Pure.
 
-Both only show what service_addresses.py has decided. Source: Kubernetes, "Extend Service IP Ranges".
+These objects only reflect the allocations of service_addresses.py. Source: Kubernetes, "Extend Service IP Ranges".
 """
 
 from __future__ import annotations
@@ -36,11 +36,12 @@ _FAMILY = "ipaddress.kubernetes.io/ip-family"
 
 
 def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
-    """Plan the range, or one address."""
+    """Reconcile the ServiceCIDR or one IPAddress."""
     wake_at = new_kinds_at(view, now.wall)
     if key == _DEFAULT_RANGE:
-        return _range(view, now, ranges) if wake_at is None else Plan(wake_at=wake_at)
-    return _address(view, key.name) if wake_at is None else NOTHING  # the new range wakes all addresses
+        return _reconcile_range(view, now, ranges) if wake_at is None else Plan(wake_at=wake_at)
+    # creating the range requeues all addresses
+    return _reconcile_address(view, key.name) if wake_at is None else NOTHING
 
 
 def affected(changed: Change, view: View) -> Iterator[Key]:
@@ -67,7 +68,7 @@ def _address_keys(service: Service) -> Iterator[Key]:
     return (Key("IPAddress", "", each) for each in service.spec.held_cluster_ips if not canonical_address(each))
 
 
-def _range(view: View, now: Moment, ranges: ServiceRanges) -> Plan:
+def _reconcile_range(view: View, now: Moment, ranges: ServiceRanges) -> Plan:
     networks = ranges.with_ipv6(settings.cluster_settings(view).spec.network.service_cidr_v6).networks
     spec = ServiceCIDRSpec(cidrs=tuple(map(str, networks.values())))
     stored = view.get(ServiceCIDR, "", _DEFAULT_RANGE.name)
@@ -79,7 +80,7 @@ def _range(view: View, now: Moment, ranges: ServiceRanges) -> Plan:
     return Plan((Create(ServiceCIDR(metadata=ObjectMeta(name=_DEFAULT_RANGE.name), spec=spec, status=status)),))
 
 
-def _address(view: View, address: str) -> Plan:
+def _reconcile_address(view: View, address: str) -> Plan:
     parents = [
         ParentReference(resource="services", namespace=each.metadata.namespace, name=each.metadata.name)
         for each in view.services_holding(address)

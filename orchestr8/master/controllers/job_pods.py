@@ -1,10 +1,10 @@
-"""Create the pods of a Job, read what they carry, and decide what a failure means and when another one is tried. Pure.
+"""Build the pods of a Job, read their metadata, and apply the failure policy and retry backoff. Pure.
 
-A pod carries its index, how often that failed before, and a finalizer: it keeps a pod that has finished, also when
-somebody deletes it, until it is in the counts of its Job.
+A pod carries its index, that index's earlier failures, and a finalizer. The finalizer keeps a finished pod until its
+Job has counted it, even if a user deletes the pod.
 
-The back-off between failed pods is here, too. Source: Kubernetes, "Jobs" (Completion mode, Job tracking with
-finalizers, Pod backoff failure policy, Backoff limit per index, Pod failure policy).
+Source: Kubernetes, "Jobs" (Completion mode, Job tracking with finalizers, Pod backoff failure policy, Backoff limit per
+index, Pod failure policy).
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ TRACKING = "batch.kubernetes.io/job-tracking"
 INDEX = "batch.kubernetes.io/job-completion-index"  # a label and an annotation
 _FAILURES = "batch.kubernetes.io/job-index-failure-count"
 _IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
-_NAME_CHARS = 58  # a generated name stays a DNS label: 63 with its suffix
-_LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
-_PAUSE_SECONDS_FIRST = 10
-_PAUSE_SECONDS_MAX = 360
+_NAME_CHARS = 58  # with its suffix, a generated name fits the 63 characters of a DNS label
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_BACKOFF_SECONDS_FIRST = 10
+_BACKOFF_SECONDS_MAX = 360
 
 
 class IndexFailures(msgspec.Struct, frozen=True):
-    """Counts the failures of one index. ``ignored``: those that a policy does not count."""
+    """The failure counts of one index. ``ignored``: failures that the policy does not count."""
 
     counted: int = 0
     ignored: int = 0
@@ -63,17 +63,17 @@ def failures_before(pod: Pod) -> IndexFailures:
 
 
 def ended_at(pod: Pod, now: datetime) -> datetime:
-    """Return when the pod's last container ended; when it was created, if its node's clock cannot be right."""
+    """Return when the pod's last container exited, or the pod's creation time if that is missing or in the future."""
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     ends = [each.state.terminated.finished_at for each in statuses if each.state and each.state.terminated]
     ended = max((end for end in ends if end is not None), default=None)
     if ended is None or ended > now:
         ended = pod.metadata.creation_timestamp
-    return ended or _LONG_AGO
+    return ended or _EPOCH
 
 
-def new_pods(job: Job, wanted: Iterable[tuple[int | None, IndexFailures]], names: NameGenerator) -> list[Pod]:
-    """Return one pod for each (index, how often it failed before); without an index they differ by name only."""
+def new_pods(job: Job, indexes: Iterable[tuple[int | None, IndexFailures]], names: NameGenerator) -> list[Pod]:
+    """Return one pod for each (index, earlier failures). Pods without an index differ only by name."""
     template = job.spec.template
     metadata = ObjectMeta(
         namespace=job.metadata.namespace,
@@ -86,14 +86,14 @@ def new_pods(job: Job, wanted: Iterable[tuple[int | None, IndexFailures]], names
     if job.spec.completion_mode == "Indexed":
         spec = msgspec.structs.replace(
             spec,
-            containers=tuple(_told_its_index(each) for each in spec.containers),
-            init_containers=tuple(_told_its_index(each) for each in spec.init_containers),
+            containers=tuple(_with_index_variable(each) for each in spec.containers),
+            init_containers=tuple(_with_index_variable(each) for each in spec.init_containers),
         )
     pod = tracked(apply_defaults(Pod(metadata=metadata, spec=spec)))
-    return [_named(job, pod, index, failures, names) for index, failures in wanted]
+    return [_with_identity(job, pod, index, failures, names) for index, failures in indexes]
 
 
-def _named(job: Job, pod: Pod, index: int | None, failures: IndexFailures, names: NameGenerator) -> Pod:
+def _with_identity(job: Job, pod: Pod, index: int | None, failures: IndexFailures, names: NameGenerator) -> Pod:
     tail = "-" if index is None else f"-{index}-"
     prefix = job.metadata.name[: _NAME_CHARS - len(tail)] + tail
     named = with_metadata(pod, generate_name=prefix, name=prefix + names.suffix())
@@ -108,7 +108,7 @@ def _named(job: Job, pod: Pod, index: int | None, failures: IndexFailures, names
     )
 
 
-def _told_its_index(container: Container) -> Container:
+def _with_index_variable(container: Container) -> Container:
     if any(variable.name == "JOB_COMPLETION_INDEX" for variable in container.env):
         return container
     source = EnvVarSource(field_ref=ObjectFieldSelector(field_path=f"metadata.labels['{INDEX}']"))
@@ -122,21 +122,19 @@ def _number(pod: Pod, annotation: str) -> int | None:
 
 
 class FailurePolicyResult(msgspec.Struct, frozen=True):
-    """Says what a failure means. ``action``: FailJob, FailIndex, Ignore or Count. ``message``: why, if a rule
-    matched."""
+    """The action for a failed pod: FailJob, FailIndex, Ignore or Count. ``message`` describes the matching rule."""
 
     action: str = "Count"
     message: str = ""
 
 
-def is_over(job: Job, pod: Pod) -> bool:
-    """Return whether the pod counts as finished: it has, or it is terminating and is replaced without waiting for
-    its end."""
+def counts_as_finished(job: Job, pod: Pod) -> bool:
+    """Return whether the pod has finished, or is terminating and can be replaced without waiting for it to exit."""
     if pod.has_finished:
         return True
     if pod.metadata.deletion_timestamp is None:
         return False
-    # Without a grace period nobody is waited for: it never ran, or its node is gone.
+    # With no grace period there is nothing to wait for: the pod never ran, or its node is gone.
     return job.spec.pod_replacement_policy != "Failed" or not pod.metadata.deletion_grace_period_seconds
 
 
@@ -145,14 +143,14 @@ def apply_failure_policy(job: Job, pod: Pod) -> FailurePolicyResult:
     policy = job.spec.pod_failure_policy
     name = f"{pod.metadata.namespace}/{pod.metadata.name}"
     for number, rule in enumerate(policy.rules if policy is not None else ()):
-        matched = _matched(rule, pod, name)
+        matched = _describe_match(rule, pod, name)
         if matched:
             return FailurePolicyResult(rule.action, f"{matched} matching {rule.action} rule at index {number}")
     return FailurePolicyResult()
 
 
 def failures_after(job: Job, pod: Pod) -> IndexFailures:
-    """Return the failures of a failed pod's index, this one included."""
+    """Return the failure counts of a failed pod's index, including this failure."""
     before = failures_before(pod)
     if apply_failure_policy(job, pod).action == "Ignore":
         return IndexFailures(before.counted, before.ignored + 1)
@@ -160,7 +158,7 @@ def failures_after(job: Job, pod: Pod) -> IndexFailures:
 
 
 def fails_index(job: Job, pod: Pod) -> bool:
-    """Return whether the index is not tried again after this failure."""
+    """Return whether this failure marks the index as failed, so that it is not retried."""
     limit = job.spec.backoff_limit_per_index
     return limit is not None and (
         apply_failure_policy(job, pod).action == "FailIndex" or failures_after(job, pod).counted > limit
@@ -168,9 +166,9 @@ def fails_index(job: Job, pod: Pod) -> bool:
 
 
 def awaiting_retry(job: Job, pods: Iterable[Pod]) -> dict[int, Pod]:
-    """Return the failed pod of each index that is to be tried again.
+    """Return the latest failed pod of each index that will be retried.
 
-    The pod carries how often its index has failed, so it is kept and not counted until its successor exists.
+    That pod carries the index's failure count, so it is kept, uncounted, until its replacement exists.
     """
     newest: dict[int, Pod] = {}
     for pod in pods if job.spec.backoff_limit_per_index is not None else ():
@@ -182,7 +180,7 @@ def awaiting_retry(job: Job, pods: Iterable[Pod]) -> dict[int, Pod]:
     return {
         index: pod
         for index, pod in newest.items()
-        if pod.status.phase != "Succeeded" and is_over(job, pod) and not fails_index(job, pod)
+        if pod.status.phase != "Succeeded" and counts_as_finished(job, pod) and not fails_index(job, pod)
     }
 
 
@@ -195,23 +193,23 @@ def retry_at(pods: Iterable[Pod], now: datetime) -> datetime | None:
 
 
 def retry_delay(failures: int) -> timedelta:
-    return timedelta(seconds=min(_PAUSE_SECONDS_MAX, _PAUSE_SECONDS_FIRST * 2 ** min(failures - 1, 10)))
+    return timedelta(seconds=min(_BACKOFF_SECONDS_MAX, _BACKOFF_SECONDS_FIRST * 2 ** min(failures - 1, 10)))
 
 
-def _matched(rule: PodFailurePolicyRule, pod: Pod, name: str) -> str:
-    """Return what the rule matches in the pod, or ""."""
+def _describe_match(rule: PodFailurePolicyRule, pod: Pod, name: str) -> str:
+    """Return a description of what the rule matches in the pod, or ""."""
     if rule.on_exit_codes is not None:
         for status in (*pod.status.container_statuses, *pod.status.init_container_statuses):
             end = status.state.terminated if status.state is not None else None
-            if end is not None and _is_meant(rule.on_exit_codes, status.name, end.exit_code):
+            if end is not None and _matches_exit_code(rule.on_exit_codes, status.name, end.exit_code):
                 return f"Container {status.name} for pod {name} failed with exit code {end.exit_code}"
         return ""
-    wanted = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
-    condition_type = next((each.type for each in pod.status.conditions if (each.type, each.status) in wanted), None)
+    patterns = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
+    condition_type = next((each.type for each in pod.status.conditions if (each.type, each.status) in patterns), None)
     return f"Pod {name} has condition {condition_type}" if condition_type is not None else ""
 
 
-def _is_meant(wanted: PodFailurePolicyOnExitCodesRequirement, container: str, exit_code: int) -> bool:
-    if exit_code == 0 or wanted.container_name not in (None, container):
+def _matches_exit_code(requirement: PodFailurePolicyOnExitCodesRequirement, container: str, exit_code: int) -> bool:
+    if exit_code == 0 or requirement.container_name not in (None, container):
         return False
-    return (exit_code in wanted.values) == (wanted.operator == "In")
+    return (exit_code in requirement.values) == (requirement.operator == "In")

@@ -1,11 +1,11 @@
-"""Count the finished pods of a Job, and decide when it ends, and why. Pure.
+"""Count the finished pods of a Job, and decide when and why the Job finishes. Pure.
 
-Each pod is counted once, whoever leads and whoever deletes pods: a pod is in the counts exactly when its finalizer is
-gone. Both are written in one transaction, which therefore must never be cut, so only so many pods are counted at once
-that it fits. See docs/development/design/jobs.md.
+Each pod is counted exactly once, despite leader changes and pod deletions: a pod is in the counts if and only if its
+finalizer has been removed. Both are written in one transaction, which must never be split, so pods are counted in
+batches that fit. See docs/development/design/jobs.md.
 
-An end has two steps. First its reason is recorded (FailureTarget or SuccessCriteriaMet). Then, when no pod is left that
-runs or is not counted, the Job is Failed or Complete, and never changes again.
+A Job finishes in two steps. First the reason is recorded (FailureTarget or SuccessCriteriaMet). Once no pod is running
+or uncounted, the Job becomes Failed or Complete and never changes again.
 
 Source: Kubernetes, "Jobs" (Job termination and cleanup, Success policy, Terminal Job conditions).
 """
@@ -32,12 +32,12 @@ from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, Update, Up
 from orchestr8.store.view import View
 
 _OUTCOMES = {"FailureTarget": "Failed", "SuccessCriteriaMet": "Complete"}
-_BYTES_AT_ONCE = limits.TXN_BYTES // 2
-_PODS_AT_ONCE = GUARDED_WRITES - 1  # and the Job
+_BATCH_BYTES = limits.TXN_BYTES // 2
+_BATCH_PODS = GUARDED_WRITES - 1  # one write is reserved for the Job
 
 
 class EndReason(msgspec.Struct, frozen=True):
-    """Says why a Job ends. ``target``: FailureTarget or SuccessCriteriaMet."""
+    """The reason why a Job finishes. ``target`` is FailureTarget or SuccessCriteriaMet."""
 
     target: str
     reason: str
@@ -45,18 +45,18 @@ class EndReason(msgspec.Struct, frozen=True):
 
 
 def finished_condition(job: Job) -> JobCondition | None:
-    """Return the condition Complete or Failed of a Job that is finished."""
+    """Return the Complete or Failed condition of a finished Job."""
     return next((find_condition(job, kind) for kind in _OUTCOMES.values() if has_condition(job, kind)), None)
 
 
 def recorded_reason(job: Job) -> EndReason | None:
-    """Return why the Job ends, once that is recorded."""
+    """Return the recorded reason why the Job is finishing, or None."""
     recorded = next((find_condition(job, target) for target in _OUTCOMES if has_condition(job, target)), None)
     return EndReason(recorded.type, recorded.reason or "", recorded.message or "") if recorded is not None else None
 
 
 def reason_to_end(job: Job, active: list[Pod], now: datetime) -> EndReason | None:
-    """Return why the Job must end now, from what is counted and from the active pods."""
+    """Return the reason why the Job must finish now, based on its counts and active pods, or None."""
     spec, status = job.spec, job.status
     if (status.failed or 0) > (spec.backoff_limit or 0) or _restarted_too_often(job, active):
         return _failure("BackoffLimitExceeded", "Job has reached the specified backoff limit")
@@ -72,7 +72,7 @@ def reason_to_end(job: Job, active: list[Pod], now: datetime) -> EndReason | Non
     rule = _matched_success_rule(job)
     if rule is not None:
         return EndReason("SuccessCriteriaMet", "SuccessPolicy", f"Matched rules at index {rule}")
-    # Without completions the first success says that all is done; pods that still run come to their own end.
+    # Without spec.completions, one success completes the Job, but running pods are allowed to finish.
     is_done = succeeded > 0 and not active if spec.completions is None else succeeded >= spec.completions
     if is_done:
         return EndReason("SuccessCriteriaMet", "CompletionsReached", "Reached expected number of succeeded pods")
@@ -90,7 +90,7 @@ def with_reason(status: JobStatus, reason: EndReason, now: datetime) -> JobStatu
 
 
 def finish(job: Job, status: JobStatus, reason: EndReason, now: datetime) -> tuple[JobStatus, PlannedEvent]:
-    """Return the last status of the Job, and its event."""
+    """Return the Job's final status and the corresponding event."""
     status = with_condition(status, _OUTCOMES[reason.target], "True", reason.reason, reason.message, now)
     if reason.target == "FailureTarget":
         return status, PlannedEvent(job, "Warning", reason.reason, reason.message)
@@ -107,7 +107,7 @@ def with_condition(status: JobStatus, kind: str, value: str, reason: str, messag
 
 
 def expire(job: Job, since: datetime | None, now: datetime) -> Plan:
-    """Plan the deletion of a Job that is finished ``since`` then, with its pods, after its own time to live."""
+    """Delete a finished Job and its pods once ttlSecondsAfterFinished has passed, counted from ``since``."""
     seconds = job.spec.ttl_seconds_after_finished
     if seconds is None or job.metadata.deletion_timestamp is not None:
         return NOTHING
@@ -120,7 +120,7 @@ def _failure(reason: str, message: str) -> EndReason:
 
 
 def _restarted_too_often(job: Job, active: Iterable[Pod]) -> bool:
-    """Return whether restarts exceed the limit, where containers are restarted in their pod."""
+    """Return whether container restarts have reached the backoff limit, under restartPolicy OnFailure."""
     if job.spec.template.spec.restart_policy != "OnFailure":
         return False
     restarts = sum(
@@ -138,32 +138,34 @@ def _matched_success_rule(job: Job) -> int | None:
     succeeded = Indexes.parse_leniently(job.status.completed_indexes)
     for number, rule in enumerate(policy.rules):
         if rule.succeeded_indexes is None:
-            succeeded_count, wanted = len(succeeded), rule.succeeded_count or 0
+            succeeded_count, required = len(succeeded), rule.succeeded_count or 0
         else:
             rule_indexes = Indexes.parse(rule.succeeded_indexes)
             succeeded_count = len(rule_indexes) + len(succeeded) - len(rule_indexes | succeeded)
-            wanted = len(rule_indexes) if rule.succeeded_count is None else rule.succeeded_count
-        if succeeded_count >= wanted:
+            required = len(rule_indexes) if rule.succeeded_count is None else rule.succeeded_count
+        if succeeded_count >= required:
             return number
     return None
 
 
 def count_finished_pods(view: View, job: Job, pods: Sequence[Pod], now: datetime) -> tuple[Write, ...]:
-    """Return the writes that count pods, all for one transaction; empty when there are none to count."""
-    goes_on = recorded_reason(job) is None and job.metadata.deletion_timestamp is None
-    awaiting_retry = {pod.metadata.uid for pod in job_pods.awaiting_retry(job, pods).values()} if goes_on else set()
-    ended = [
-        pod for pod in pods if is_tracked(pod) and job_pods.is_over(job, pod) and pod.metadata.uid not in awaiting_retry
+    """Return the writes that count finished pods. They must be committed in a single transaction."""
+    is_running = recorded_reason(job) is None and job.metadata.deletion_timestamp is None
+    awaiting_retry = {pod.metadata.uid for pod in job_pods.awaiting_retry(job, pods).values()} if is_running else set()
+    finished = [
+        pod
+        for pod in pods
+        if is_tracked(pod) and job_pods.counts_as_finished(job, pod) and pod.metadata.uid not in awaiting_retry
     ]
-    if not ended:
+    if not finished:
         return ()
-    counted = _that_fit(view, ended)
-    status = with_pod_counts(_added(job, counted, now), pods)
+    counted = _first_batch(view, finished)
+    status = with_pod_counts(_status_with_finished(job, counted, now), pods)
     return (*(Update(released(pod)) for pod in counted), UpdateStatus(msgspec.structs.replace(job, status=status)))
 
 
 def without_removed_indexes(job: Job) -> Job:
-    """Return the Job without the indexes that it no longer has after it has shrunk."""
+    """Return the Job without the completed indexes that are out of range after a scale-down."""
     if job.spec.completion_mode != "Indexed":
         return job
     done = Indexes.parse_leniently(job.status.completed_indexes).below(job.spec.completions or 0)
@@ -172,7 +174,7 @@ def without_removed_indexes(job: Job) -> Job:
 
 
 def with_pod_counts(status: JobStatus, pods: Iterable[Pod]) -> JobStatus:
-    """Return the status with how many pods there are now."""
+    """Return the status with the current active, ready and terminating counts."""
     pods = list(pods)
     active = [pod for pod in pods if is_active(pod)]
     return msgspec.structs.replace(
@@ -187,26 +189,26 @@ def is_terminating(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None and not pod.has_finished
 
 
-def _added(job: Job, ended: Iterable[Pod], now: datetime) -> JobStatus:
+def _status_with_finished(job: Job, finished: Iterable[Pod], now: datetime) -> JobStatus:
     status, indexed = job.status, job.spec.completion_mode == "Indexed"
     succeeded, failed = status.succeeded or 0, status.failed or 0
     reason = settled = recorded_reason(job)
     completed: set[int] = set()
-    given_up: set[int] = set()
-    for pod in ended:
+    newly_failed: set[int] = set()
+    for pod in finished:
         index = index_of(pod)
         if indexed and (index is None or index >= (job.spec.completions or 0)):
-            continue  # the Job has shrunk since
+            continue  # the Job has since been scaled down
         if pod.status.phase == "Succeeded":
             succeeded += 1
             completed.add(index or 0)
             continue
-        judgement = job_pods.apply_failure_policy(job, pod)
-        failed += judgement.action != "Ignore"
+        policy_result = job_pods.apply_failure_policy(job, pod)
+        failed += policy_result.action != "Ignore"
         if job_pods.fails_index(job, pod):
-            given_up.add(index or 0)
-        if judgement.action == "FailJob":
-            reason = reason or EndReason("FailureTarget", "PodFailurePolicy", judgement.message)
+            newly_failed.add(index or 0)
+        if policy_result.action == "FailJob":
+            reason = reason or EndReason("FailureTarget", "PodFailurePolicy", policy_result.message)
     if reason is not None and settled is None:
         status = with_reason(status, reason, now)
     if indexed:
@@ -214,16 +216,16 @@ def _added(job: Job, ended: Iterable[Pod], now: datetime) -> JobStatus:
         succeeded = len(done)
         status = msgspec.structs.replace(status, completed_indexes=str(done) or None)
     if job.spec.backoff_limit_per_index is not None:
-        lost = Indexes.parse_leniently(status.failed_indexes) | Indexes.of(given_up)
+        lost = Indexes.parse_leniently(status.failed_indexes) | Indexes.of(newly_failed)
         status = msgspec.structs.replace(status, failed_indexes=str(lost))
     return msgspec.structs.replace(status, succeeded=succeeded or None, failed=failed or None)
 
 
-def _that_fit(view: View, ended: list[Pod]) -> list[Pod]:
+def _first_batch(view: View, finished: list[Pod]) -> list[Pod]:
     size_bytes = 0
-    for number, pod in enumerate(ended):
+    for number, pod in enumerate(finished):
         stored = view.stored(*key_of(pod))
         size_bytes += len(stored.json) if stored is not None else 0
-        if number and (number == _PODS_AT_ONCE or size_bytes > _BYTES_AT_ONCE):
-            return ended[:number]
-    return ended
+        if number and (number == _BATCH_PODS or size_bytes > _BATCH_BYTES):
+            return finished[:number]
+    return finished

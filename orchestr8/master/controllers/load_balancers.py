@@ -1,14 +1,14 @@
-"""Decide where Services of type LoadBalancer are reached from outside: their addresses, and who announces them.
+"""Assign external addresses to LoadBalancer Services, and select the node that announces each address.
 
-With pools in ClusterSettings each Service holds an address of one, the same for as long as it wants it, and one healthy
-node announces it. The status names that node, so that every node knows and a new leader goes on from there. Without
-pools a Service is reached on the addresses of the nodes that can serve it; of two Services that want one port there the
-older has it. A Service with a loadBalancerClass that is not ours is left to its own controller.
+If ClusterSettings has pools, each Service keeps a stable address from a pool, and one healthy node announces it. The
+status records that node, for the workers and for the next leader. Without pools, a Service is reachable on the
+addresses of the nodes that can serve it, and the older Service wins a port conflict. Services with another controller's
+loadBalancerClass are ignored.
 
-The announcing node stays as long as it is healthy: an address that moves breaks the connections through it. Otherwise
-the address and the nodes' names decide on an order, so that addresses spread over the nodes, every master makes the
-same choice, and the loss of a node moves only its own addresses. A node is a candidate while it is Ready, heard of, not
-excluded by label and, where traffic may not leave the node that it reached, has an endpoint.
+The announcing node does not change while it is healthy, because moving an address breaks its connections. A new node is
+chosen by rendezvous hashing, so addresses spread over the nodes, every master makes the same choice, and losing a node
+moves only its own addresses. A candidate must be Ready, send heartbeats, not be excluded by label and, with
+externalTrafficPolicy Local, have an endpoint.
 
 Source: Kubernetes' Service page, "type: LoadBalancer" and "Specifying class of load balancer implementation".
 """
@@ -45,9 +45,9 @@ _TYPE = "LoadBalancer"
 
 
 class LoadBalancerState(msgspec.Struct, frozen=True):
-    """Says how a Service is reached.
+    """A Service's external addresses, with the reason and message of its condition.
 
-    ``reason`` and ``message`` are the condition's; ``announcer`` "": not announced.
+    ``announcer`` is "" if no node announces the addresses.
     """
 
     addresses: tuple[str, ...] = ()
@@ -60,35 +60,35 @@ class LoadBalancerState(msgspec.Struct, frozen=True):
 
 
 def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan:
-    """Plan all Services at once; ``key`` is always the same."""
-    nodes, wanted = view.list(Node), settings.cluster_settings(view)
-    kept = reservations.host_reservations(wanted, nodes, view.get(EndpointSlice, *reservations.API_SERVICE))
-    pools = AddressPools(wanted.spec.load_balancer, kept)
+    """Reconcile all Services at once; ``key`` is constant."""
+    nodes, cluster = view.list(Node), settings.cluster_settings(view)
+    kept = reservations.host_reservations(cluster, nodes, view.get(EndpointSlice, *reservations.API_SERVICE))
+    pools = AddressPools(cluster.spec.load_balancer, kept)
     services = sorted(view.list(Service), key=_age)
-    mine = [each for each in services if _is_ours(each)]
-    pools.reserve((each.metadata.uid, api.addresses(each)) for each in mine if _wants_pool(each, pools))
-    fit, ports = announcer_nodes(nodes, now, detector), NodePortAddresses(nodes, kept)
+    managed = [each for each in services if _is_ours(each)]
+    pools.reserve((each.metadata.uid, api.addresses(each)) for each in managed if _wants_pool(each, pools))
+    announcers, ports = announcer_nodes(nodes, now, detector), NodePortAddresses(nodes, kept)
     writes: list[Write] = []
-    notes: list[PlannedEvent] = []
+    events: list[PlannedEvent] = []
     announced = False
     for service in services:
         if _is_ours(service):
-            reached = _reached(view, service, pools, ports, fit)
+            state = _assign_addresses(view, service, pools, ports, announcers)
         elif service.spec.type != _TYPE and find_condition(service, api.CONDITION) is not None:
-            reached = LoadBalancerState()
+            state = LoadBalancerState()
         else:
             continue
-        announced = announced or bool(reached.announcer)
-        changed = _with_status(service, reached, now.wall)
+        announced = announced or bool(state.announcer)
+        changed = _with_status(service, state, now.wall)
         if changed != service:
             writes.append(UpdateStatus(changed))
-            notes += _notes(service, reached)
-    wake_at = now.wall + timedelta(seconds=fit.look_again_seconds) if announced else None
-    return Plan(tuple(writes), tuple(notes), wake_at)
+            events += _events(service, state)
+    wake_at = now.wall + timedelta(seconds=announcers.recheck_seconds) if announced else None
+    return Plan(tuple(writes), tuple(events), wake_at)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield the one key when a change may affect who is reached where."""
+    """Yield the controller's only key if the change can affect a load balancer."""
     sides = [side.obj if side is not None else None for side in (change.before, change.after)]
     if any(isinstance(each, Service) for each in sides):
         if any(isinstance(e, Service) and (e.spec.type == _TYPE or find_condition(e, api.CONDITION)) for e in sides):
@@ -101,7 +101,9 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         ]
         if any(owner is not None and owner.spec.needs_health_check_port for owner in owners):
             yield _ALL
-    elif any(isinstance(each, ClusterSettings) for each in sides) or _outline(sides[0]) != _outline(sides[1]):
+    elif any(isinstance(each, ClusterSettings) for each in sides) or _relevant_fields(sides[0]) != _relevant_fields(
+        sides[1]
+    ):
         yield _ALL
 
 
@@ -109,32 +111,32 @@ def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
 
 
-def _reached(
-    view: View, service: Service, pools: AddressPools, ports: NodePortAddresses, fit: AnnouncerNodes
+def _assign_addresses(
+    view: View, service: Service, pools: AddressPools, ports: NodePortAddresses, announcers: AnnouncerNodes
 ) -> LoadBalancerState:
     local = _nodes_with_endpoints(view, service) if service.spec.needs_health_check_port else None
     try:
         if not _wants_pool(service, pools):
-            able = [name for name in fit.nodes if local is None or name in local]
-            addresses = ports.take(service, able)
+            eligible = [name for name in announcers.nodes if local is None or name in local]
+            addresses = ports.take(service, eligible)
             return LoadBalancerState(addresses, "NodeAddresses" if addresses else "NoHealthyNode", "")
         addresses = pools.take(service)
     except NoAddressAvailable as error:
         return LoadBalancerState((), "NoAddress", str(error))
-    wanted = pools.node_selector(addresses[0]).items()
-    able = [name for name, labels in fit.nodes.items() if wanted <= labels.items()]
-    serving = [name for name in able if local is None or name in local]
-    node = choose_announcer(addresses[0], api.announcer(service), serving or able)
+    selector = pools.node_selector(addresses[0]).items()
+    eligible = [name for name, labels in announcers.nodes.items() if selector <= labels.items()]
+    serving = [name for name in eligible if local is None or name in local]
+    node = choose_announcer(addresses[0], api.announcer(service), serving or eligible)
     return (
         LoadBalancerState(addresses, api.ANNOUNCED, node)
         if node
-        else LoadBalancerState(addresses, "NoHealthyNode", "no node can announce it")
+        else LoadBalancerState(addresses, "NoHealthyNode", "no node can announce the address")
     )
 
 
 def _nodes_with_endpoints(view: View, service: Service) -> frozenset[str]:
-    wanted = selectors.from_labels({SERVICE_NAME: service.metadata.name})
-    return nodes_with_endpoints(view.matching(EndpointSlice, service.metadata.namespace, wanted))
+    selector = selectors.from_labels({SERVICE_NAME: service.metadata.name})
+    return nodes_with_endpoints(view.matching(EndpointSlice, service.metadata.namespace, selector))
 
 
 def _is_ours(service: Service) -> bool:
@@ -143,43 +145,43 @@ def _is_ours(service: Service) -> bool:
 
 
 def _wants_pool(service: Service, pools: AddressPools) -> bool:
-    wanted = service.spec.load_balancer_class
-    return wanted == api.CLASS_POOL or (bool(pools) and wanted != api.CLASS_NODES)
+    requested = service.spec.load_balancer_class
+    return requested == api.CLASS_POOL or (bool(pools) and requested != api.CLASS_NODES)
 
 
-def _with_status(service: Service, reached: LoadBalancerState, now: datetime) -> Service:
+def _with_status(service: Service, state: LoadBalancerState, now: datetime) -> Service:
     before = find_condition(service, api.CONDITION)
     others = tuple(each for each in service.status.conditions if each.type != api.CONDITION)
     conditions = others
-    if reached.reason:
-        status = "True" if reached.reason in (api.ANNOUNCED, "NodeAddresses") else "False"
+    if state.reason:
+        status = "True" if state.reason in (api.ANNOUNCED, "NodeAddresses") else "False"
         since = transition_time(before, status, to_seconds(now))
         condition = Condition(
-            type=api.CONDITION, status=status, reason=reached.reason, message=reached.message,
+            type=api.CONDITION, status=status, reason=state.reason, message=state.message,
             last_transition_time=since,
         )  # fmt: skip
         conditions = (*others, condition)
-    ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in reached.addresses)
+    ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in state.addresses)
     changed = msgspec.structs.replace(
         service.status, conditions=conditions, load_balancer=LoadBalancerStatus(ingress=ingress)
     )
-    same = conditions == service.status.conditions and reached.addresses == api.addresses(service)
+    same = conditions == service.status.conditions and state.addresses == api.addresses(service)
     return service if same else msgspec.structs.replace(service, status=changed)
 
 
-def _notes(service: Service, reached: LoadBalancerState) -> Iterator[PlannedEvent]:
+def _events(service: Service, state: LoadBalancerState) -> Iterator[PlannedEvent]:
     before = find_condition(service, api.CONDITION)
-    addresses = ", ".join(reached.addresses)
-    if reached.addresses and reached.addresses != api.addresses(service):
-        yield PlannedEvent(service, "Normal", "AddressAssigned", f"reached from outside at {addresses}")
-    if reached.announcer and reached.announcer != api.announcer(service):
-        yield PlannedEvent(service, "Normal", "NodeAssigned", f"{addresses} is announced by node {reached.announcer}")
-    if reached.reason == "NoAddress" and (before is None or before.message != reached.message):
-        yield PlannedEvent(service, "Warning", "AddressNotAvailable", reached.message)
+    addresses = ", ".join(state.addresses)
+    if state.addresses and state.addresses != api.addresses(service):
+        yield PlannedEvent(service, "Normal", "AddressAssigned", f"externally reachable at {addresses}")
+    if state.announcer and state.announcer != api.announcer(service):
+        yield PlannedEvent(service, "Normal", "NodeAssigned", f"{addresses} is announced by node {state.announcer}")
+    if state.reason == "NoAddress" and (before is None or before.message != state.message):
+        yield PlannedEvent(service, "Warning", "AddressNotAvailable", state.message)
 
 
-def _outline(node: object) -> object:
-    """Return what matters of a node."""
+def _relevant_fields(node: object) -> object:
+    """Return the fields of a node that load balancers depend on."""
     if not isinstance(node, Node):
         return None
     return node.metadata.labels, node.status.addresses, condition_status(node, "Ready")
@@ -190,32 +192,32 @@ def _age(service: Service) -> tuple[float, str]:
 
 
 class AnnouncerNodes(msgspec.Struct, frozen=True):
-    """Holds the nodes that may announce addresses now.
+    """The nodes that can currently announce addresses.
 
-    ``nodes``: name -> labels. ``look_again_seconds``: until the first of all nodes may have been silent for too long.
+    ``nodes``: name -> labels. ``recheck_seconds``: the earliest time at which one of them can exceed the heartbeat
+    timeout.
     """
 
     nodes: Mapping[str, Mapping[str, str]]
-    look_again_seconds: float
+    recheck_seconds: float
 
 
 def announcer_nodes(nodes: Collection[Node], now: Moment, detector: FailureDetector) -> AnnouncerNodes:
     """Return the nodes that may announce addresses."""
     candidates: dict[str, Mapping[str, str]] = {}
-    look_again = limits.ANNOUNCER_SILENCE_SECONDS
+    recheck = limits.ANNOUNCER_SILENCE_SECONDS
     for node in nodes:
         name = node.metadata.name
         remaining_seconds = limits.ANNOUNCER_SILENCE_SECONDS - detector.silent_seconds(name, now)
         if remaining_seconds <= 0 or not node.is_ready or EXCLUDED_LABEL in node.metadata.labels:
             continue
         candidates[name] = node.metadata.labels
-        look_again = min(look_again, remaining_seconds)
-    return AnnouncerNodes(candidates, look_again)
+        recheck = min(recheck, remaining_seconds)
+    return AnnouncerNodes(candidates, recheck)
 
 
 def nodes_with_endpoints(slices: Collection[EndpointSlice]) -> frozenset[str]:
-    """Return the nodes on which an endpoint is ready, or if none is anywhere, those on which one serves while it
-    ends."""
+    """Return the nodes with a ready endpoint or, if there are none, with a serving but terminating endpoint."""
     endpoints = [each for part in slices for each in part.endpoints if each.node_name]
     ready = frozenset(e.node_name or "" for e in endpoints if e.is_ready)
     return ready or frozenset(
@@ -224,9 +226,9 @@ def nodes_with_endpoints(slices: Collection[EndpointSlice]) -> frozenset[str]:
 
 
 def choose_announcer(address: str, current: str, candidates: Collection[str]) -> str:
-    """Return the node that announces ``address``.
+    """Return the node that should announce ``address``.
 
-    ``current`` "": none yet. Without candidates the current one stays: no other node could do better.
+    ``current`` is "" if there is none yet. Without candidates it is kept, because no other node would be better.
     """
     if not candidates or current in candidates:
         return current

@@ -1,13 +1,13 @@
-"""Run all controllers while this master leads: follow the store, decide about changed keys, propose the writes.
+"""Run all controllers while this master is the leader: watch the store, reconcile changed keys, propose the writes.
 
-A controller has its own queue and its own task, so that one that waits holds up no other. A round takes the keys that
-are due, decides all of them on one view without waiting in between, and then proposes their transactions side by side.
-A transaction is repeated under its own request id until its outcome is known, so that a look at the newer view never
-repeats work that is still under way. A refused one is decided again after a back-off.
+Each controller has its own queue and task, so a blocked controller does not delay the others. A round takes the keys
+that are due, reconciles them against one view without yielding, and then proposes their transactions concurrently. A
+transaction is retried with the same request id until its outcome is known, so a later reconcile never duplicates work
+that is still in progress. If the transaction is rejected, the key is requeued with backoff.
 
-Missing a change costs time, never correctness: every FULL_PASS_SECONDS each controller looks at everything. An
-unforeseen error is logged, shown as an event of the object, and costs only this object its look: users write objects,
-and one that triggers a bug must not end leader after leader.
+A missed change only causes a delay, because every controller resyncs all its keys every FULL_PASS_SECONDS. An
+unexpected exception is logged, recorded as an event on the object, and fails only that object's reconcile. Objects are
+user input, and one that triggers a bug must not crash one leader after another.
 """
 
 from __future__ import annotations
@@ -51,20 +51,20 @@ from orchestr8.store.view import Change, View
 
 FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
-UNFORESEEN_ERROR = "UnforeseenError"  # reason of the event
-_ROUND_SECONDS = 0.02  # decide no longer than this in one go: others run in this process too
+UNFORESEEN_ERROR = "UnforeseenError"  # event reason
+_ROUND_SECONDS = 0.02  # time limit for one round, so that other tasks in this process can run
 _PROPOSE_SECONDS = 5.0
 _RETRY_SECONDS = 0.2
 _BACKOFF_SECONDS_FIRST = 0.01
 _BACKOFF_SECONDS_MAX = 10.0
-_NOTES_WAITING = 1_000  # more are dropped: events are for people, and the store comes first
-_NOTES_AT_ONCE = 200
-_NOTES_SECONDS = 0.2
-_OVERTAKEN = (Conflict, AlreadyExists, NotFound)
-_UNDECIDED = (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExceeded)
+_EVENT_QUEUE_SIZE = 1_000  # further events are dropped, because they are informational and must not overload the store
+_EVENT_BATCH_SIZE = 200
+_EVENT_BATCH_SECONDS = 0.2
+_STALE_PLAN_ERRORS = (Conflict, AlreadyExists, NotFound)
+_RETRYABLE_ERRORS = (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExceeded)
 
-# (name of the controller, transaction) to the transaction as others want it: apiserver/admission/controller_pods.py.
-# Raises Forbidden.
+# Admission hook that takes (controller name, transaction) and returns the possibly mutated transaction, or raises
+# Forbidden. See apiserver/admission/controller_pods.py.
 AdmitTransaction = Callable[[str, Txn], Awaitable[Txn]]
 
 _log = structlog.get_logger("orchestr8.controllers")
@@ -80,14 +80,14 @@ async def run_controllers(
     admit: AdmitTransaction | None = None,
     evidence_source: HostEvidenceSource = NO_HOST_EVIDENCE,
 ) -> None:
-    """Run all controllers during one term of leadership, until cancelled."""
+    """Run all controllers for one leadership term, until cancelled."""
     settings = settings or ControllerSettings()
     detector = FailureDetector(heartbeats, clock.monotonic_seconds(), settings.eviction_seconds, evidence_source)
     await run(controllers(settings, names, detector), leadership, store, clock, names, admit, settings.eviction_seconds)
 
 
 async def run(
-    which: Sequence[Controller],
+    selected: Sequence[Controller],
     leadership: TransactionProposer,
     store: StateReader,
     clock: Clock,
@@ -97,27 +97,27 @@ async def run(
 ) -> None:
     """Run these controllers until cancelled."""
     async with trio.open_nursery() as nursery:
-        note_sender, note_receiver = trio.open_memory_channel[tuple[str, PlannedEvent]](_NOTES_WAITING)
-        context = _Context(leadership, store, clock, names, note_sender, admit or _as_it_is, eviction_seconds)
-        workers = [_Worker(controller, context) for controller in which]
+        event_sender, event_receiver = trio.open_memory_channel[tuple[str, PlannedEvent]](_EVENT_QUEUE_SIZE)
+        context = _Context(leadership, store, clock, names, event_sender, admit or _admit_unchanged, eviction_seconds)
+        workers = [_Worker(controller, context) for controller in selected]
         for worker in workers:
             nursery.start_soon(worker.run)
-        nursery.start_soon(_record, context, note_receiver)
-        nursery.start_soon(_pass_over_everything, workers, store)
-        await _follow(workers, store)
+        nursery.start_soon(_write_events, context, event_receiver)
+        nursery.start_soon(_resync_periodically, workers, store)
+        await _watch_changes(workers, store)
 
 
-async def _as_it_is(controller: str, txn: Txn) -> Txn:
+async def _admit_unchanged(controller: str, txn: Txn) -> Txn:
     return txn
 
 
-async def _follow(workers: Sequence[_Worker], store: StateReader) -> None:
-    """Queue the keys that changes concern."""
+async def _watch_changes(workers: Sequence[_Worker], store: StateReader) -> None:
+    """Watch the store and queue the keys that each change affects."""
     present: list[str] = []
-    by_kind: dict[str, list[_Worker]] = {}  # for as long as the cluster has objects of the same kinds
+    by_kind: dict[str, list[_Worker]] = {}  # valid until the set of kinds in the cluster changes
     while True:
         since = store.revision
-        _look_at_everything(workers, store)
+        _resync(workers, store)
         try:
             async with store.watch(since) as changes:
                 async for batch in changes:
@@ -127,27 +127,27 @@ async def _follow(workers: Sequence[_Worker], store: StateReader) -> None:
                     for change in batch:
                         kind = change.key.kind
                         if kind not in by_kind:
-                            by_kind[kind] = [worker for worker in workers if worker.concerns(kind, present)]
+                            by_kind[kind] = [worker for worker in workers if worker.watches(kind, present)]
                         for worker in by_kind[kind]:
                             worker.queue_change(change, view)
         except Expired:
-            _log.info("controllers fell behind the changes and start from the whole state")
+            _log.info("controllers fell behind the watch; resyncing from the full state")
 
 
-async def _pass_over_everything(workers: Sequence[_Worker], store: StateReader) -> None:
+async def _resync_periodically(workers: Sequence[_Worker], store: StateReader) -> None:
     while True:
         await trio.sleep(FULL_PASS_SECONDS)
-        _look_at_everything(workers, store)
+        _resync(workers, store)
 
 
-def _look_at_everything(workers: Sequence[_Worker], store: StateReader) -> None:
+def _resync(workers: Sequence[_Worker], store: StateReader) -> None:
     view = store.view()
     for worker in workers:
-        worker.queue_everything(view)
+        worker.queue_all_keys(view)
 
 
 class _Context:
-    """Holds what all controllers share."""
+    """Shared state of all controllers."""
 
     def __init__(
         self,
@@ -155,12 +155,12 @@ class _Context:
         store: StateReader,
         clock: Clock,
         names: NameGenerator,
-        notes: trio.MemorySendChannel[tuple[str, PlannedEvent]],
+        event_sender: trio.MemorySendChannel[tuple[str, PlannedEvent]],
         admit: AdmitTransaction,
         eviction_seconds: int,
     ) -> None:
         self._leadership = leadership
-        self._notes = notes
+        self._event_sender = event_sender
         self.store = store
         self.clock = clock
         self.names = names
@@ -170,79 +170,81 @@ class _Context:
     def now(self) -> Moment:
         return Moment(self.clock.now(), self.clock.monotonic_seconds())
 
-    def note(self, component: str, note: PlannedEvent) -> None:
+    def record_event(self, component: str, event: PlannedEvent) -> None:
         try:
-            self._notes.send_nowait((component, note))
+            self._event_sender.send_nowait((component, event))
         except trio.WouldBlock:
-            _log.debug("event dropped: too many at once", reason=note.reason)
+            _log.debug("event dropped: queue is full", reason=event.reason)
 
     async def propose(self, txn: Txn) -> None:
-        """Propose until the outcome is known. Raises what the state machine refuses the transaction with."""
+        """Propose until the outcome is known. Raises the state machine's error if it rejects the transaction."""
         while True:
             with trio.move_on_after(_PROPOSE_SECONDS):
                 try:
                     await self._leadership.propose(txn)
                     return
-                except _UNDECIDED as error:
-                    _log.debug("proposal repeated", code=error.code)
+                except _RETRYABLE_ERRORS as error:
+                    _log.debug("retrying proposal", code=error.code)
             await trio.sleep(_RETRY_SECONDS)
 
 
 class _Worker:
-    """Runs one controller."""
+    """The queue and reconcile loop of one controller."""
 
     def __init__(self, controller: Controller, context: _Context) -> None:
         self._controller = controller
         self._context = context
-        self._timetable = KeyQueue(controller.pause_seconds)
+        self._queue = KeyQueue(controller.pause_seconds)
         self._failures: dict[Key, int] = {}
         self._woken = trio.Event()
 
-    def concerns(self, kind: str, present: Sequence[str]) -> bool:
-        """Return whether a change of ``kind`` may concern it in a cluster with objects of the ``present`` kinds."""
+    def watches(self, kind: str, present: Sequence[str]) -> bool:
+        """Return whether a change of ``kind`` can affect this controller, given the kinds ``present`` in the
+        cluster.
+        """
         kinds, subjects = self._controller.kinds, self._controller.subjects
         return (kinds is None or kind in kinds) and (not subjects or any(each in present for each in subjects))
 
     def queue_change(self, change: Change, view: View) -> None:
         for key in self._controller.affected(change, view):
-            self._timetable.add(key)
+            self._queue.add(key)
             self._woken.set()
 
-    def queue_everything(self, view: View) -> None:
+    def queue_all_keys(self, view: View) -> None:
         for key in self._controller.all_keys(view):
-            self._timetable.add(key)
+            self._queue.add(key)
         self._woken.set()
 
     async def run(self) -> None:
         while True:
-            await self._until_due()
-            await self._round()
+            await self._wait_until_due()
+            await self._run_round()
 
-    async def _until_due(self) -> None:
+    async def _wait_until_due(self) -> None:
         await trio.lowlevel.checkpoint()
-        while (due := self._timetable.next_due()) > trio.current_time():
+        while (due := self._queue.next_due()) > trio.current_time():
             self._woken = trio.Event()
             with trio.move_on_at(due) if due < math.inf else trio.CancelScope():
                 await self._woken.wait()
 
-    async def _round(self) -> None:
+    async def _run_round(self) -> None:
         view, now = self._context.store.view(), self._context.now()
         started = trio.current_time()
         decided: list[tuple[Key, Plan, list[Txn]]] = []
         while len(decided) < KEYS_AT_ONCE and trio.current_time() - started < _ROUND_SECONDS:
-            key = self._timetable.pop(now.monotonic_seconds)
+            key = self._queue.pop(now.monotonic_seconds)
             if key is None:
                 break
             try:
                 plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
                 txns = transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
-            except Exception as error:  # noqa: BLE001 - see the head of this file
+            except Exception as error:  # noqa: BLE001 - see the module docstring
                 self._record_error(view, key, now, error)
                 continue
-            self._timetable.done(key, now.monotonic_seconds)
+            self._queue.done(key, now.monotonic_seconds)
             if plan.wake_at is not None:
                 seconds = max(0.0, (plan.wake_at - now.wall).total_seconds())
-                self._timetable.add_at(key, now.monotonic_seconds + seconds)
+                self._queue.add_at(key, now.monotonic_seconds + seconds)
             decided.append((key, plan, txns))
         async with trio.open_nursery() as nursery:
             for key, plan, txns in decided:
@@ -253,26 +255,26 @@ class _Worker:
 
     def _record_error(self, view: View, key: Key, now: Moment, error: Exception) -> None:
         name, subject = self._controller.name, view.stored(*key)
-        _log.error("unforeseen error", controller=name, key="/".join(key), exc_info=error)
+        _log.error("unexpected error during reconcile", controller=name, key="/".join(key), exc_info=error)
         if subject is not None:
-            self._context.note(
+            self._context.record_event(
                 name, PlannedEvent(subject.obj, "Warning", UNFORESEEN_ERROR, f"{type(error).__name__}: {error}")
             )
-        self._timetable.done(key, now.monotonic_seconds)
-        self._timetable.add_at(key, now.monotonic_seconds + _BACKOFF_SECONDS_MAX)
+        self._queue.done(key, now.monotonic_seconds)
+        self._queue.add_at(key, now.monotonic_seconds + _BACKOFF_SECONDS_MAX)
 
     async def _execute(self, key: Key, plan: Plan, txns: list[Txn]) -> None:
         try:
             for txn in txns:
                 await self._context.propose(await self._context.admit(self._controller.name, txn))
-        except _OVERTAKEN as error:
+        except _STALE_PLAN_ERRORS as error:
             self._failed(key, error, _BACKOFF_SECONDS_FIRST)
         except Orchestr8Error as error:
             name = self._controller.name
-            _log.warning("plan refused", controller=name, key="/".join(key), code=error.code, error=error.message)
+            _log.warning("plan rejected", controller=name, key="/".join(key), code=error.code, error=error.message)
             subject = self._context.store.view().stored(*key)
             if isinstance(error, Forbidden) and subject is not None:
-                self._context.note(
+                self._context.record_event(
                     name, PlannedEvent(subject.obj, "Warning", "FailedCreate", f"Error creating: {error.message}")
                 )
             self._failed(key, error, 100 * _BACKOFF_SECONDS_FIRST)
@@ -281,25 +283,27 @@ class _Worker:
 
     def _succeeded(self, key: Key, plan: Plan) -> None:
         self._failures.pop(key, None)
-        for note in plan.events:
-            self._context.note(self._controller.name, note)
+        for event in plan.events:
+            self._context.record_event(self._controller.name, event)
 
     def _failed(self, key: Key, error: Orchestr8Error, first_seconds: float) -> None:
         failures = self._failures[key] = self._failures.get(key, 0) + 1
-        _log.debug("plan overtaken", controller=self._controller.name, key="/".join(key), code=error.code)
+        _log.debug(
+            "plan failed; requeuing with backoff", controller=self._controller.name, key="/".join(key), code=error.code
+        )
         seconds = min(_BACKOFF_SECONDS_MAX, first_seconds * 2 ** min(failures - 1, 20))
-        self._timetable.add_at(key, trio.current_time() + seconds)
+        self._queue.add_at(key, trio.current_time() + seconds)
         self._woken.set()
 
 
-async def _record(context: _Context, notes: trio.MemoryReceiveChannel[tuple[str, PlannedEvent]]) -> None:
-    """Write notes as Events, many in one transaction."""
+async def _write_events(context: _Context, pending: trio.MemoryReceiveChannel[tuple[str, PlannedEvent]]) -> None:
+    """Write the queued events to the store in batches."""
     while True:
-        batch = [await notes.receive()]
-        await trio.sleep(_NOTES_SECONDS)
-        while len(batch) < _NOTES_AT_ONCE:
+        batch = [await pending.receive()]
+        await trio.sleep(_EVENT_BATCH_SECONDS)
+        while len(batch) < _EVENT_BATCH_SIZE:
             try:
-                batch.append(notes.receive_nowait())
+                batch.append(pending.receive_nowait())
             except trio.WouldBlock:
                 break
         txn = events.record_events(context.store.view(), batch, context.clock.now(), context.names)

@@ -1,8 +1,8 @@
-"""Delete what is in a namespace before the namespace itself: first its pods, then everything else.
+"""Delete the contents of a terminating namespace: first its pods, then everything else.
 
-Pods go first so that none runs on without the policies and settings that it was created under. They are deleted as by a
-user's DELETE: they get their grace period and finalizers are waited for; the conditions say what is left. Objects that
-were written into a namespace that no longer exists are deleted the same way.
+Pods are deleted first so that none keeps running without the policies and settings it was created under. Deletion works
+like a user's DELETE: grace periods and finalizers are honoured, and the conditions report what remains. Objects written
+to a namespace that no longer exists are deleted the same way.
 
 Source: Kubernetes, "Namespaces" and the finalizer "kubernetes".
 """
@@ -28,8 +28,8 @@ from orchestr8.store.plan import NOTHING, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change, View
 
 DELETED_AT_ONCE = 500
-# Clients wait for these conditions to appear. The first three never fail here: the store knows all of its kinds.
-_NOTHING_IN_THE_WAY = {
+# Clients wait for these conditions to appear. The first three cannot fail here, because the store knows all its kinds.
+_SUCCESS_CONDITIONS = {
     "NamespaceDeletionDiscoveryFailure": ("ResourcesDiscovered", "All resources successfully discovered"),
     "NamespaceDeletionGroupVersionParsingFailure": ("ParsedGroupVersions", "All legacy kube types successfully parsed"),
     "NamespaceDeletionContentFailure": (
@@ -42,7 +42,7 @@ _NOTHING_IN_THE_WAY = {
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one namespace."""
+    """Reconcile one namespace."""
     namespace = view.get(Namespace, "", key.name)
     if namespace is not None and namespace.metadata.deletion_timestamp is None:
         return NOTHING
@@ -63,7 +63,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a namespace's own key; for anything else, its namespace when that one is being deleted or gone."""
+    """Yield a changed namespace, or a changed object's namespace if that is terminating or deleted."""
     if change.key.kind == "Namespace":
         yield change.key
     elif change.key.namespace:
@@ -78,10 +78,10 @@ def all_keys(view: View) -> Iterator[Key]:
 
 
 def _with_remaining(view: View, namespace: Namespace, content: list[Object], now: datetime) -> Namespace:
-    """Return the namespace with conditions that say what is waited for."""
+    """Return the namespace with conditions that list the remaining resources and finalizers."""
     counts = Counter(kinds.name_of(obj) for obj in content)
     finalizers = Counter(name for obj in content for name in obj.metadata.finalizers)
-    conditions = {type_: ("False", reason, message) for type_, (reason, message) in _NOTHING_IN_THE_WAY.items()}
+    conditions = {type_: ("False", reason, message) for type_, (reason, message) in _SUCCESS_CONDITIONS.items()}
     if counts:
         remaining = _instances(f"{_resource(view, kind)} has {count}" for kind, count in counts.items())
         message = f"Some resources are remaining: {remaining}"
@@ -105,7 +105,7 @@ def _instances(counts: Iterable[str]) -> str:
 
 
 def _resource(view: View, kind_name: str) -> str:
-    """Return plural and group of a kind, such as ``pods.`` or ``deployments.apps``."""
+    """Return the plural and group of a kind, such as ``pods.`` or ``deployments.apps``."""
     kind = kinds.by_name(kind_name)
     defined = (each.spec for each in view.list(CustomResourceDefinition) if each.spec.group == kind.group)
     plural = next((spec.names.plural for spec in defined if spec.names.kind == kind.kind), kind.plural)

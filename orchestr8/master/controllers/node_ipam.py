@@ -1,9 +1,9 @@
-"""Assign each node its piece of the cluster's pod ranges: a /24, and in a dual-stack cluster a /64 as well.
+"""Allocate each node a subnet of the cluster's pod CIDR: a /24, plus a /64 in a dual-stack cluster.
 
-A range is assigned once and kept. Two nodes with one range would give two pods one address, so every node's range is
-read before one is assigned, and the plan is one transaction for all nodes without a range. Pods of a node that was only
-cut off when it was deleted go on with their addresses: so ranges that were in use come last, the one released longest
-ago first. A node that existed before the cluster had IPv6 gets its second range when the settings name one.
+A node keeps its subnet for life. A shared subnet would give two pods the same IP address, so the controller reads all
+nodes' subnets first and allocates the missing ones in one transaction. A node that was partitioned when it was deleted
+may still run pods with their old addresses, so previously used subnets are allocated last, least recently released
+first. Existing nodes get their IPv6 subnet when the settings add an IPv6 CIDR.
 
 Source: Kubernetes, node IPAM (spec.podCIDR, spec.podCIDRs).
 """
@@ -25,12 +25,12 @@ from orchestr8.store.view import Change, View
 
 NODE_PREFIX = 24
 NODE_PREFIX_V6 = 64
-_REMEMBERED = 512  # ranges that were given back; more only with IPv6, which has plenty
+_RELEASED_HISTORY_MAX = 512  # only IPv6, which has plenty of unused subnets, can release more
 _ALL = Key("Node", "", "")
 
 
 def decide(view: View, key: Key, now: Moment, cluster_cidr: str) -> Plan:
-    """Plan the ranges of all nodes; ``key`` is always the same."""
+    """Reconcile the subnets of all nodes; ``key`` is constant."""
     nodes, stored_settings = view.list(Node), view.get(ClusterSettings, "", NAME)
     taken = {cidr for node in nodes for cidr in node.spec.pod_ranges}
     cidr_v6 = settings.cluster_settings(view).spec.network.pod_cidr_v6
@@ -38,7 +38,7 @@ def decide(view: View, key: Key, now: Moment, cluster_cidr: str) -> Plan:
     free = _unused_first(IPv4Network(cluster_cidr), NODE_PREFIX, used)
     free_v6 = _unused_first(IPv6Network(cidr_v6), NODE_PREFIX_V6, used) if cidr_v6 else None
     writes: list[Write] = []
-    notes: list[PlannedEvent] = []
+    events: list[PlannedEvent] = []
     for node in sorted(nodes, key=_age):
         ranges = node.spec.pod_ranges
         if not ranges:
@@ -46,23 +46,23 @@ def decide(view: View, key: Key, now: Moment, cluster_cidr: str) -> Plan:
                 message = (
                     f"no /{NODE_PREFIX} left in {cluster_cidr}: delete unused nodes or choose a larger cluster_cidr"
                 )
-                notes.append(PlannedEvent(node, "Warning", "CIDRNotAvailable", message))
+                events.append(PlannedEvent(node, "Warning", "CIDRNotAvailable", message))
                 continue
             ranges = (cidr,)
         if free_v6 is not None and not _has_v6(ranges):
             if (cidr := next((each for each in free_v6 if each not in taken), None)) is None:
                 message = f"no /{NODE_PREFIX_V6} left in {cidr_v6}: delete unused nodes"
-                notes.append(PlannedEvent(node, "Warning", "CIDRNotAvailable", message))
+                events.append(PlannedEvent(node, "Warning", "CIDRNotAvailable", message))
             else:
                 ranges = (*ranges, cidr)
         if ranges != node.spec.pod_ranges:
             spec = msgspec.structs.replace(node.spec, pod_cidr=ranges[0], pod_cidrs=ranges)
             writes.append(Update(msgspec.structs.replace(node, spec=spec)))
             taken.update(ranges)
-    if stored_settings is not None and (now_used := _in_order(used, taken)) != used:
+    if stored_settings is not None and (now_used := _allocation_history(used, taken)) != used:
         status = msgspec.structs.replace(stored_settings.status, pod_ranges=now_used)
         writes.append(UpdateStatus(msgspec.structs.replace(stored_settings, status=status)))
-    return Plan(tuple(writes), tuple(notes))
+    return Plan(tuple(writes), tuple(events))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -85,17 +85,17 @@ def _unused_first(cidr: IPv4Network | IPv6Network, prefix: int, used: tuple[str,
     """Yield the subnets that were never used, then the used ones in the order of ``used``."""
     before = dict.fromkeys(used)
     yield from (text for each in cidr.subnets(new_prefix=prefix) if (text := str(each)) not in before)
-    yield from (text for text in before if _is_piece(text, cidr, prefix))
+    yield from (text for text in before if _is_node_subnet(text, cidr, prefix))
 
 
-def _is_piece(text: str, cidr: IPv4Network | IPv6Network, prefix: int) -> bool:
+def _is_node_subnet(text: str, cidr: IPv4Network | IPv6Network, prefix: int) -> bool:
     network = ip_network(text)
     return network.prefixlen == prefix and network.version == cidr.version and network.subnet_of(cidr)  # type: ignore[arg-type]
 
 
-def _in_order(used: tuple[str, ...], taken: set[str]) -> tuple[str, ...]:
-    """Return the remembered ranges: released ones keep their order before all that are in use."""
-    return (*[cidr for cidr in used if cidr not in taken][-_REMEMBERED:], *sorted(taken))
+def _allocation_history(used: tuple[str, ...], taken: set[str]) -> tuple[str, ...]:
+    """Return the allocation history: released subnets in their existing order, then the subnets in use."""
+    return (*[cidr for cidr in used if cidr not in taken][-_RELEASED_HISTORY_MAX:], *sorted(taken))
 
 
 def _has_v6(ranges: tuple[str, ...]) -> bool:

@@ -1,16 +1,17 @@
-"""Watch over nodes, and evict the pods of those that are lost.
+"""Monitor node health, and evict the pods of lost nodes.
 
-A node that is silent for limits.NODE_LEASE_SECONDS: its Ready becomes Unknown and its pods not ready, so Services leave
-them. A node that is silent or tainted NoExecute for longer than a pod tolerates: the pod is deleted, at once and
-without the node if the node is silent, so that its owner replaces it. How long a pod waits whose author said nothing
-follows from what is known of the host: failure_detector.py. A node that answers and reports not ready (its Podman
-is down) keeps running its pods: they get far more time. A node whose Podman is only slow just gets no new pods.
+When a node sends no heartbeat for limits.NODE_LEASE_SECONDS, its Ready condition becomes Unknown and its pods become
+unready, which removes them from Services. A pod is deleted, so that its owner replaces it, once its node has been
+silent or tainted NoExecute for longer than the pod tolerates. On a silent node it is force-deleted. For pods without
+their own toleration, failure_detector.py derives the delay from host probes. A node that reports NotReady, for example
+because Podman is down, still runs its pods, so they get a much longer delay. A node whose Podman is merely slow only
+stops receiving new pods.
 
-A pod of a StatefulSet is only asked to end: its name may run again when its node has confirmed that it is gone, or an
-operator has, by the taint out-of-service (``orchestr8 node fence``) or by deleting the node.
+StatefulSet pods are deleted gracefully. Their name can be reused only after the node confirms that the pod has stopped,
+or an operator does so with the out-of-service taint (``orchestr8 node fence``) or by deleting the node.
 
-When all or most nodes are unhealthy, the fault is more likely ours or the network's, and their pods have nowhere to go.
-The two taints that stand for a node's health then evict nothing (``is_mass_failure``). An operator's taints still do.
+If all or most nodes are unhealthy, the fault probably lies with the masters or the network, and the pods have nowhere
+to move. The two node health taints then evict nothing (``is_mass_failure``), but an operator's taints still do.
 
 Source: Kubernetes, "Nodes" (also "Non-graceful node shutdown") and "Taints and Tolerations" (taint-based eviction).
 """
@@ -46,25 +47,25 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
 
-_NODE_NOT_READY = "NodeNotReady"  # reason of a pod's Ready condition that this controller wrote
-_LOOK_SECONDS = 1.0  # how soon a returned heartbeat is noticed
-_KEEP_OFF = {
+_NODE_NOT_READY = "NodeNotReady"  # the reason that this controller sets on a pod's Ready condition
+_POLL_SECONDS = 1.0  # how quickly resumed heartbeats are noticed
+_CONDITION_TAINTS = {
     "NetworkUnavailable": NETWORK_UNAVAILABLE_TAINT,
     "MemoryPressure": MEMORY_PRESSURE_TAINT,
     "DiskPressure": DISK_PRESSURE_TAINT,
     "PIDPressure": PID_PRESSURE_TAINT,
 }
 _HEALTH_TAINTS = frozenset({UNREACHABLE_TAINT, NOT_READY_TAINT})
-_OURS = _HEALTH_TAINTS | frozenset(_KEEP_OFF.values())
-# Kubernetes' partial disruption: at least this many unhealthy nodes, which are at least this share of all nodes.
+_MANAGED_TAINTS = _HEALTH_TAINTS | frozenset(_CONDITION_TAINTS.values())
+# Kubernetes' partial disruption threshold: the minimum number and percentage of unhealthy nodes.
 _DISRUPTION_NODES, _DISRUPTION_PERCENT = 3, 55
 
 
 def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan:
-    """Plan one node, also when its object is gone while pods are still bound to it."""
+    """Reconcile one node, or the pods that are still bound to a deleted node."""
     node = view.get(Node, "", key.name)
     if node is None:
-        return _gone(view, key.name, now, detector)
+        return _delete_orphaned_pods(view, key.name, now, detector)
     silent = detector.is_silent(key.name, now)
     silence = _silence_message(key.name, now, detector) if silent else None
     is_mass = (silent or not node.is_ready) and is_mass_failure(view, key.name, now, detector)
@@ -72,7 +73,7 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     writes: list[Write] = [Update(updated)] if updated != node else []
     pods = [pod for pod in view.pods_on(key.name) if not pod.has_finished]
     evicted, due_at = _evictions(updated, pods, silent, is_mass, now, detector)
-    notes = [
+    events = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted
     ]
     evicted_uids = {pod.metadata.uid for pod in evicted}
@@ -80,7 +81,7 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     writes.extend(
         Remove(
             with_disruption_target(pod, *reason_and_message, now.wall),
-            grace_period_seconds=0 if _ends_unheard(updated, pod, silent) else None,
+            grace_period_seconds=0 if _should_force_delete(updated, pod, silent) else None,
         )
         for pod in evicted
     )
@@ -88,12 +89,12 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
         _pod_readiness(updated.is_ready, [pod for pod in pods if pod.metadata.uid not in evicted_uids], now.wall)
     )
     if updated != node and updated.is_ready != node.is_ready:
-        notes.append(_ready_note(updated))
-    return Plan(tuple(writes), tuple(notes), _wake_at(key.name, silent or not updated.is_ready, due_at, now, detector))
+        events.append(_readiness_event(updated))
+    return Plan(tuple(writes), tuple(events), _wake_at(key.name, silent or not updated.is_ready, due_at, now, detector))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a node's own key; for a pod, its node when that one is in trouble."""
+    """Yield a changed node, or a changed pod's node if that is missing, not ready or tainted NoExecute."""
     if change.key.kind == "Node":
         yield change.key
     elif change.after is not None and isinstance(change.after.obj, Pod) and change.after.obj.spec.node_name:
@@ -110,26 +111,29 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def is_mass_failure(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
-    """Return whether so many nodes are silent or not ready that the pods of the unhealthy node ``name`` must stay."""
+    """Return whether so many nodes are unhealthy that evictions from the unhealthy node ``name`` are suspended."""
     nodes = view.list(Node)
     unhealthy = sum(not node.is_ready or detector.is_silent(node.metadata.name, now) for node in nodes)
     if not detector.is_silent(name, now):
-        return 2 * unhealthy > len(nodes)  # its pods are known to run, so waiting costs less than for a silent node
+        # its pods are known to be running, so waiting costs less than for a silent node
+        return 2 * unhealthy > len(nodes)
     is_disruption = unhealthy >= _DISRUPTION_NODES and 100 * unhealthy >= _DISRUPTION_PERCENT * len(nodes)
     return unhealthy == len(nodes) or is_disruption or _fell_silent_together(view, name, now, detector)
 
 
 def _fell_silent_together(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
-    """Return whether more than half of the nodes that were alive fell silent within one lease of ``name``."""
-    silences = {node.metadata.name: _silence(node, now, detector) for node in view.list(Node)}
-    mine = silences[name]
-    alive = [each for each in silences.values() if each <= mine + limits.NODE_LEASE_SECONDS]
-    together = [each for each in alive if each >= max(limits.NODE_LEASE_SECONDS, mine - limits.NODE_LEASE_SECONDS)]
+    """Return whether more than half of the live nodes stopped sending heartbeats within one lease of ``name``."""
+    silences = {node.metadata.name: _silent_seconds(node, now, detector) for node in view.list(Node)}
+    own_silence = silences[name]
+    alive = [each for each in silences.values() if each <= own_silence + limits.NODE_LEASE_SECONDS]
+    together = [
+        each for each in alive if each >= max(limits.NODE_LEASE_SECONDS, own_silence - limits.NODE_LEASE_SECONDS)
+    ]
     return 2 * len(together) > len(alive)
 
 
-def _silence(node: Node, now: Moment, detector: FailureDetector) -> float:
-    """Return for how many seconds the node has been silent; for one found silent in an earlier term, since then."""
+def _silent_seconds(node: Node, now: Moment, detector: FailureDetector) -> float:
+    """Return how many seconds the node has been silent, including silence recorded in an earlier term."""
     seconds = detector.silent_seconds(node.metadata.name, now)
     ready = find_condition(node, "Ready")
     silent_since: datetime | None = (
@@ -140,29 +144,33 @@ def _silence(node: Node, now: Moment, detector: FailureDetector) -> float:
     return max(seconds, (now.wall - silent_since).total_seconds() + limits.NODE_LEASE_SECONDS)
 
 
-# -- the node ---------------------------------------------------------------------------------------------
+# -- Node status --
 
 
 def _silence_message(name: str, now: Moment, detector: FailureDetector) -> str:
     message = f"no heartbeat for {limits.NODE_LEASE_SECONDS:g} s"
     answers = detector.host_answers(name, now)
-    return f"{message}, but its host answers: it is busy, or its worker does not run" if answers else message
+    return (
+        f"{message}, but the host responds to probes: it is overloaded, or its worker is not running"
+        if answers
+        else message
+    )
 
 
 def _updated_node(node: Node, silence: str | None, has_heartbeat: bool, held: bool, now: datetime) -> Node:
-    """Return the node with the Ready condition and the taints that fit what is known.
+    """Return the node with an up-to-date Ready condition and taints.
 
-    ``silence``: the message of a silent node, None while heartbeats come.
+    ``silence`` is the condition message for a silent node, or None while heartbeats arrive.
     """
     ready = find_condition(node, "Ready")
     status = node.status
     if silence is not None and (ready is None or ready.status != "Unknown"):
         status = _with_ready(status, "Unknown", "NodeStatusUnknown", silence, now)
     elif silence is None and has_heartbeat and ready is not None and ready.reason == "NodeStatusUnknown":
-        # Heartbeats are back; the node's own next report may say otherwise.
+        # Assume that the node is ready. Its next status report may correct this.
         status = _with_ready(status, "True", "HeartbeatResumed", "heartbeats have resumed", now)
     updated = msgspec.structs.replace(node, status=status)
-    taints = wanted_taints(updated, now, held=held)
+    taints = desired_taints(updated, now, held=held)
     if taints != node.spec.taints:
         updated = msgspec.structs.replace(updated, spec=msgspec.structs.replace(node.spec, taints=taints))
     return updated
@@ -175,18 +183,17 @@ def _with_ready(status: NodeStatus, value: str, reason: str, message: str, now: 
     return msgspec.structs.replace(status, conditions=replace_condition(status.conditions, ready))
 
 
-def _ready_note(node: Node) -> PlannedEvent:
+def _readiness_event(node: Node) -> PlannedEvent:
     if node.is_ready:
         return PlannedEvent(node, "Normal", "NodeReady", f"Node {node.metadata.name} is ready again")
     return PlannedEvent(node, "Warning", "NodeNotReady", f"Node {node.metadata.name} is not ready")
 
 
-# -- its pods ---------------------------------------------------------------------------------------------
+# -- Pod readiness and eviction --
 
 
 def _pod_readiness(node_ready: bool, pods: list[Pod], now: datetime) -> Iterator[Write]:
-    """Yield status changes: pods of a node that is not ready are not ready; later they are what their containers
-    are."""
+    """Mark the pods of an unready node as unready, and restore their readiness when the node recovers."""
     for pod in pods:
         ready = find_condition(pod, "Ready")
         if ready is None:
@@ -206,25 +213,24 @@ def _with_pod_ready(pod: Pod, value: str, reason: str | None, now: datetime) -> 
 def _evictions(
     node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: FailureDetector
 ) -> tuple[list[Pod], float | None]:
-    """Return the pods to delete now, and in how many seconds the next one is due."""
+    """Return the pods to evict now, and the seconds until the next eviction."""
     evicted: list[Pod] = []
     waits: list[float] = []
     for pod in pods:
-        if pod.metadata.deletion_timestamp is not None and not _ends_unheard(node, pod, silent):
-            continue  # the node's agent is ending it, or will when it is back
-        left = _seconds_left(node, pod, held, now, detector)
-        if left is None:
+        if pod.metadata.deletion_timestamp is not None and not _should_force_delete(node, pod, silent):
+            continue  # the worker is terminating it, or will when it reconnects
+        remaining = _seconds_left(node, pod, held, now, detector)
+        if remaining is None:
             continue
-        if left <= 0:
+        if remaining <= 0:
             evicted.append(pod)
         else:
-            waits.append(left)
+            waits.append(remaining)
     return evicted, min(waits, default=None)
 
 
-def _ends_unheard(node: Node, pod: Pod, silent: bool) -> bool:
-    """Return whether the pod's object goes without confirmation by its node: never while its name could then run
-    twice."""
+def _should_force_delete(node: Node, pod: Pod, silent: bool) -> bool:
+    """Return whether to delete the pod without its node's confirmation. Never if its name could then run twice."""
     owner = controller_of(pod)
     if owner is None or owner.kind != "StatefulSet":
         return silent
@@ -232,39 +238,38 @@ def _ends_unheard(node: Node, pod: Pod, silent: bool) -> bool:
 
 
 def _seconds_left(node: Node, pod: Pod, held: bool, now: Moment, detector: FailureDetector) -> float | None:
-    """Return the time until the first NoExecute taint evicts the pod, or None when it tolerates all of them for
-    ever."""
-    left: list[float] = []
-    patience = {
+    """Return the seconds until a NoExecute taint evicts the pod, or None if it tolerates them all indefinitely."""
+    remaining: list[float] = []
+    default_delays = {
         UNREACHABLE_TAINT: detector.eviction_delay_seconds(node.metadata.name, pod, now),
         NOT_READY_TAINT: limits.NOT_READY_EVICTION_SECONDS,
     }
     for taint in _evicting_taints(node):
-        tolerated = _tolerated_seconds(pod, taint, patience)
+        tolerated = _tolerated_seconds(pod, taint, default_delays)
         if tolerated is None or (held and taint.key in _HEALTH_TAINTS):
             continue
         if taint.key == UNREACHABLE_TAINT:
-            if waits_by_default(pod.spec, detector.eviction_seconds):  # its seconds are those for a dead host
-                tolerated = max(tolerated, patience[UNREACHABLE_TAINT])
-            passed = detector.silent_seconds(node.metadata.name, now) - limits.NODE_LEASE_SECONDS
+            if waits_by_default(pod.spec, detector.eviction_seconds):  # the default toleration assumes a dead host
+                tolerated = max(tolerated, default_delays[UNREACHABLE_TAINT])
+            elapsed = detector.silent_seconds(node.metadata.name, now) - limits.NODE_LEASE_SECONDS
         else:
-            passed = (now.wall - (taint.time_added or now.wall)).total_seconds()
-        left.append(tolerated - passed)
-    return min(left, default=None)
+            elapsed = (now.wall - (taint.time_added or now.wall)).total_seconds()
+        remaining.append(tolerated - elapsed)
+    return min(remaining, default=None)
 
 
 def _evicting_taints(node: Node) -> list[Taint]:
     return [taint for taint in node.spec.taints if taint.effect == "NoExecute"]
 
 
-def _tolerated_seconds(pod: Pod, taint: Taint, patience: Mapping[str, int]) -> int | None:
-    """Return how long the pod tolerates the taint; None: for ever.
+def _tolerated_seconds(pod: Pod, taint: Taint, default_delays: Mapping[str, int]) -> int | None:
+    """Return how long the pod tolerates the taint, or None for indefinitely.
 
-    ``patience``: by the taint's key, for pods that say nothing about it.
+    ``default_delays`` maps a taint key to the delay for pods without a matching toleration.
     """
     matching = [each for each in pod.spec.tolerations if _tolerates(each, taint)]
     if not matching:
-        return patience.get(taint.key, 0)
+        return default_delays.get(taint.key, 0)
     seconds = [each.toleration_seconds for each in matching if each.toleration_seconds is not None]
     return max(0, min(seconds)) if seconds else None
 
@@ -277,40 +282,43 @@ def _tolerates(toleration: Toleration, taint: Taint) -> bool:
     return toleration.key == taint.key and (toleration.value or "") == (taint.value or "")
 
 
-def _gone(view: View, name: str, now: Moment, detector: FailureDetector) -> Plan:
-    """Plan the deletion of pods whose node was deleted, after a lease in which it may register again."""
+def _delete_orphaned_pods(view: View, name: str, now: Moment, detector: FailureDetector) -> Plan:
+    """Delete the pods of a deleted node, after one lease during which the node can register again."""
     pods = view.pods_on(name)
     if not pods:
         return Plan()
     if not detector.is_silent(name, now):
         return Plan(wake_at=_wake_at(name, False, None, now, detector))
-    marked = (with_disruption_target(pod, "DeletionByPodGC", f"node {name} is gone", now.wall) for pod in pods)
+    marked = (with_disruption_target(pod, "DeletionByPodGC", f"node {name} no longer exists", now.wall) for pod in pods)
     return Plan(tuple(Remove(pod, grace_period_seconds=0) for pod in marked))
 
 
 def _wake_at(
-    name: str, in_trouble: bool, due_seconds: float | None, now: Moment, detector: FailureDetector
+    name: str, is_unhealthy: bool, due_seconds: float | None, now: Moment, detector: FailureDetector
 ) -> datetime:
-    """Return when to look at the node again.
+    """Return when to requeue the node.
 
-    A healthy one: when its lease would end. One in trouble: soon, to see it come back or evict in time.
+    A healthy node is checked when its lease would expire. An unhealthy one is checked soon, to detect recovery and
+    evict on time.
     """
-    seconds = _LOOK_SECONDS if in_trouble else detector.lease_seconds(name, now)
+    seconds = _POLL_SECONDS if is_unhealthy else detector.lease_seconds(name, now)
     if due_seconds is not None:
         seconds = min(seconds, due_seconds)
     return now.wall + timedelta(seconds=max(0.05, seconds))
 
 
-def wanted_taints(node: Node, now: datetime, *, held: bool = False) -> tuple[Taint, ...]:
-    """Return the user's taints, dated where that matters, and those that the node's conditions stand for.
+def desired_taints(node: Node, now: datetime, *, held: bool = False) -> tuple[Taint, ...]:
+    """Return the user's taints, with timestamps on NoExecute taints, plus the taints for the node's conditions.
 
-    While evictions are ``held``, not-ready does not evict. Its time starts again afterwards, so that the last node to
-    recover from a mass failure does not lose its pods the moment the others are back.
+    While evictions are ``held``, the not-ready NoExecute taint is removed. Its timer restarts afterwards, so the last
+    node to recover from a mass failure does not lose its pods as soon as the others are back.
     """
-    by_conditions = [each for each in _by_conditions(node) if not (held and each == (NOT_READY_TAINT, "NoExecute"))]
+    by_conditions = [
+        each for each in _taints_from_conditions(node) if not (held and each == (NOT_READY_TAINT, "NoExecute"))
+    ]
     kept: list[Taint] = []
     for taint in node.spec.taints:
-        if taint.key in _OURS and (taint.key, taint.effect) not in by_conditions:
+        if taint.key in _MANAGED_TAINTS and (taint.key, taint.effect) not in by_conditions:
             continue
         if taint.effect == "NoExecute" and taint.time_added is None:
             taint = msgspec.structs.replace(taint, time_added=to_seconds(now))
@@ -320,8 +328,8 @@ def wanted_taints(node: Node, now: datetime, *, held: bool = False) -> tuple[Tai
     return (*kept, *(taint for taint in added if (taint.key, taint.effect) not in present))
 
 
-def _by_conditions(node: Node) -> Iterator[tuple[str, str]]:
-    """Yield key and effect of each taint."""
+def _taints_from_conditions(node: Node) -> Iterator[tuple[str, str]]:
+    """Yield the key and effect of each taint that the node's conditions imply."""
     ready = find_condition(node, "Ready")
     status = ready.status if ready is not None else "False"
     if status != "True":
@@ -329,6 +337,6 @@ def _by_conditions(node: Node) -> Iterator[tuple[str, str]]:
         yield from ((key, effect) for effect in ("NoSchedule", "NoExecute"))
     elif (runtime := find_condition(node, "RuntimeReady")) is not None and runtime.status == "False":
         yield (NOT_READY_TAINT, "NoSchedule")
-    for name, key in _KEEP_OFF.items():
+    for name, key in _CONDITION_TAINTS.items():
         if has_condition(node, name):
             yield (key, "NoSchedule")

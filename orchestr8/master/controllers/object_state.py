@@ -1,4 +1,4 @@
-"""Answer questions about single objects that several controllers ask. Source: Kubernetes, "Pod Lifecycle"."""
+"""Predicates on pods and other objects that several controllers share. Source: Kubernetes, "Pod Lifecycle"."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.status import find_condition
 from orchestr8.store.view import View
 
-_LEVEL_SECONDS = 1
+_LEVEL_POLL_SECONDS = 1
 
 
 def is_active(pod: Pod) -> bool:
-    """Return whether the pod counts as a replica: neither finished nor being deleted."""
+    """Return whether the pod counts as a replica: it is neither finished nor terminating."""
     return not pod.has_finished and pod.metadata.deletion_timestamp is None
 
 
 def available_at(pod: Pod, min_ready_seconds: int) -> datetime | None:
-    """Return from when on the pod counts as available, or None while it is not ready."""
+    """Return when the pod becomes available, or None if it is not ready."""
     ready = find_condition(pod, "Ready")
     if ready is None or ready.status != "True":
         return None
@@ -36,7 +36,7 @@ def is_available(pod: Pod, min_ready_seconds: int, now: datetime) -> bool:
 
 
 def next_available(pods: Iterable[Pod], min_ready_seconds: int | None, now: datetime) -> datetime | None:
-    """Return when the next of ``pods`` will have been ready long enough: no change tells of it."""
+    """Return when the next of ``pods`` becomes available. No change signals this, so the caller must requeue."""
     moments = (available_at(pod, min_ready_seconds) for pod in pods) if min_ready_seconds else ()
     return min((moment for moment in moments if moment is not None and moment > now), default=None)
 
@@ -46,11 +46,11 @@ def earliest(*moments: datetime | None) -> datetime | None:
 
 
 def new_kinds_at(view: View, now: datetime) -> datetime | None:
-    """Return when to check again whether objects of this version's own kinds may be written, or None when they may.
+    """Return None if the feature level allows writing this version's new kinds, or else when to check again.
 
-    No change tells of it: see raft/health/feature_level.py.
+    A change of the feature level produces no watch event; see raft/health/feature_level.py.
     """
-    return now + timedelta(seconds=_LEVEL_SECONDS) if view.level < kinds.LEVEL else None
+    return now + timedelta(seconds=_LEVEL_POLL_SECONDS) if view.level < kinds.LEVEL else None
 
 
 def is_controlled_by(obj: Object, uid: str) -> bool:

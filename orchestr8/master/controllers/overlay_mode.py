@@ -1,8 +1,8 @@
-"""Decide how the nodes reach each other, for all of them at once, in ``ClusterSettings.status.network``. Pure.
+"""Select the cluster-wide overlay network mode, and publish it in ``ClusterSettings.status.network``. Pure.
 
-``auto`` takes WireGuard when every node reports to have it. From then on the cluster stays encrypted: a node that comes
-without it gets no pods until it has, and only a change of the settings by an operator makes traffic unencrypted again.
-If no ClusterSettings exist they are created, so that there is something to edit from the start.
+``auto`` selects WireGuard once every node reports that it supports it. The cluster then stays encrypted: a node that
+joins without WireGuard gets no pods, and only an operator's change to the settings disables encryption. The controller
+also creates the ClusterSettings if they are missing, so that operators always have an object to edit.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from orchestr8.store.plan import Create, Plan, UpdateStatus
 from orchestr8.store.view import Change, View
 
 _KEY = Key("ClusterSettings", "", NAME)
-_NAMED = 5  # nodes that a message lists
+_LISTED_MAX = 5  # maximum number of nodes named in a message
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the network's mode; ``key`` is always the same."""
+    """Reconcile the overlay mode; ``key`` is constant."""
     settings = view.get(ClusterSettings, "", NAME)
     nodes = view.list(Node)
     if settings is None:
@@ -47,50 +47,52 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def with_status(settings: ClusterSettings, nodes: Sequence[Node]) -> ClusterSettings:
-    """Return new settings with what they mean for these nodes, whatever was decided before them."""
+    """Return the settings with a status computed for these nodes, ignoring any previous mode."""
     network = network_status(settings.spec.network, NetworkStatus(), nodes)
     return msgspec.structs.replace(settings, status=ClusterSettingsStatus(network=network))
 
 
-def network_status(wanted: NetworkSettings, before: NetworkStatus, nodes: Sequence[Node]) -> NetworkStatus:
-    """Return what ``wanted`` means for these nodes.
+def network_status(desired: NetworkSettings, before: NetworkStatus, nodes: Sequence[Node]) -> NetworkStatus:
+    """Return the network status that results from the ``desired`` settings on these nodes.
 
-    ``before``: what was decided last; what was encrypted then stays so.
+    ``before`` is the previous status. A cluster that was encrypted stays encrypted.
     """
-    overlay, encrypt = wanted.overlay or "auto", wanted.encrypt or "preferred"
-    lacking = _lacking(nodes)
+    overlay, encrypt = desired.overlay or "auto", desired.encrypt or "preferred"
+    lacking = _nodes_without_wireguard(nodes)
     if overlay in ("vxlan", "routes"):
-        return _clear(overlay, "OverlayChosen", f"spec.network.overlay is {overlay}, which does not encrypt")
+        return _unencrypted(overlay, "OverlayChosen", f"spec.network.overlay is {overlay}, which does not encrypt")
     if overlay == WIREGUARD or encrypt == "required":
-        why = "EncryptionRequired" if encrypt == "required" else "OverlayChosen"
-        return _encrypted(why, lacking)
+        reason = "EncryptionRequired" if encrypt == "required" else "OverlayChosen"
+        return _encrypted(reason, lacking)
     if encrypt == "none":
-        return _clear(DIRECT, "EncryptionSwitchedOff", "spec.network.encrypt is none")
+        return _unencrypted(DIRECT, "EncryptionSwitchedOff", "spec.network.encrypt is none")
     if before.mode == WIREGUARD:
         return _encrypted("EveryNodeHadWireGuard", lacking)
     if nodes and not lacking:
         return _encrypted("EveryNodeHadWireGuard", ())
-    message = f"not every node has WireGuard: {_listed(lacking)}" if lacking else "there are no nodes yet"
-    return _clear(DIRECT, "WireGuardMissing", message)
+    message = f"not every node has WireGuard: {_format_list(lacking)}" if lacking else "there are no nodes yet"
+    return _unencrypted(DIRECT, "WireGuardMissing", message)
 
 
 def _encrypted(reason: str, lacking: Sequence[str]) -> NetworkStatus:
-    message = f"nodes that cannot take part, and run no pods until they can: {_listed(lacking)}" if lacking else None
+    message = (
+        f"these nodes cannot join the encrypted network and run no pods until they can: {_format_list(lacking)}"
+        if lacking
+        else None
+    )
     return NetworkStatus(mode=WIREGUARD, encrypted=True, reason=reason, message=message)
 
 
-def _clear(mode: str, reason: str, message: str) -> NetworkStatus:
+def _unencrypted(mode: str, reason: str, message: str) -> NetworkStatus:
     return NetworkStatus(mode=mode, encrypted=False, reason=reason, message=message)
 
 
-def _lacking(nodes: Sequence[Node]) -> tuple[str, ...]:
+def _nodes_without_wireguard(nodes: Sequence[Node]) -> tuple[str, ...]:
     lacking = []
     for node in sorted(nodes, key=lambda node: node.metadata.name):
         overlay = node.status.overlay
         if overlay is None or not overlay.wireguard:
-            reason = (
-                "it has not said whether it has WireGuard" if overlay is None else overlay.problem or "no WireGuard"
-            )
+            reason = "WireGuard support not reported" if overlay is None else overlay.problem or "no WireGuard"
             lacking.append(f"{node.metadata.name} ({reason})")
     return tuple(lacking)
 
@@ -105,6 +107,6 @@ def _capability(side: object) -> object:
     )
 
 
-def _listed(items: Sequence[str]) -> str:
-    more = f" and {len(items) - _NAMED} more" if len(items) > _NAMED else ""
-    return ", ".join(items[:_NAMED]) + more
+def _format_list(items: Sequence[str]) -> str:
+    more = f" and {len(items) - _LISTED_MAX} more" if len(items) > _LISTED_MAX else ""
+    return ", ".join(items[:_LISTED_MAX]) + more

@@ -1,6 +1,6 @@
-"""Uncordon a node that was drained for a reboot when it is ready again. Pure.
+"""Uncordon a node that was drained for a reboot, once it is ready again. Pure.
 
-The cluster does this, not the command, which may have been typed on the host that reboots.
+A controller does this because the command may have been run on the host that is rebooting.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one node. One that somebody has uncordoned meanwhile only loses the annotation."""
+    """Reconcile one node. If a user has already uncordoned it, only remove the annotation."""
     node = view.get(Node, "", key.name)
     if node is None or REBOOTS_FROM not in node.metadata.annotations:
         return NOTHING
@@ -27,7 +27,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if node.spec.unschedulable and not is_back:
         return NOTHING
     metadata, spec = change(node.metadata, annotations=annotations), change(node.spec, unschedulable=None)
-    event = PlannedEvent(node, "Normal", "Rebooted", "Node is ready after its reboot and takes pods again")
+    event = PlannedEvent(node, "Normal", "Rebooted", "Node is ready after its reboot and is schedulable again")
     return Plan((Update(change(node, metadata=metadata, spec=spec)),), (event,) if is_back else ())
 
 

@@ -1,6 +1,6 @@
-"""List the controllers of a cluster: extend this list for a new one. Pure.
+"""The list of all controllers. Register new controllers here. Pure.
 
-Each line names a controller, whose changes it follows and how soon it looks at the same key again.
+Each entry gives a controller's name, the kinds that it watches and the minimum interval between reconciles of a key.
 """
 
 from __future__ import annotations
@@ -60,12 +60,12 @@ from orchestr8.master.controllers.service_ranges import ServiceRanges
 from orchestr8.names import NameGenerator
 from orchestr8.pki.trust import Trust
 
-_OF_STATEFUL_SETS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
-_OF_DAEMON_SETS = ("DaemonSet", "Pod", "ControllerRevision", "Node")
-_OF_REPLICA_SETS = ("ReplicaSet", "ReplicationController", "Pod")
-_SCALED = ("Deployment", "ReplicaSet", "ReplicationController", "StatefulSet")
+_STATEFUL_SET_KINDS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
+_DAEMON_SET_KINDS = ("DaemonSet", "Pod", "ControllerRevision", "Node")
+_REPLICA_SET_KINDS = ("ReplicaSet", "ReplicationController", "Pod")
+_SCALABLE_KINDS = ("Deployment", "ReplicaSet", "ReplicationController", "StatefulSet")
 _STORAGE = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node")
-# Of those that follow every pod, and have no work in many clusters.
+# These controllers watch every pod, so they are skipped in the many clusters that have none of these kinds.
 _SUBJECTS = {
     custom_resource_definitions: ("CustomResourceDefinition",),
     daemonset: ("DaemonSet",),
@@ -79,7 +79,7 @@ _SUBJECTS = {
 
 
 class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what controllers take from config.MasterSettings; the same on every master.
+    """The settings that controllers take from config.MasterSettings. They are the same on every master.
 
     ``trust``: the cluster's CAs.
     """
@@ -94,12 +94,14 @@ class ControllerSettings(msgspec.Struct, frozen=True, kw_only=True):
 def controllers(
     settings: ControllerSettings, names: NameGenerator, detector: FailureDetector
 ) -> tuple[Controller, ...]:
-    """Return all controllers, in the order of their first look."""
+    """Return all controllers, in the order of their initial sync."""
     ranges = ServiceRanges.parse(settings.service_cidr, settings.node_port_range, settings.cluster_cidr)
     return (
-        _of("bootstrap-controller", cluster_defaults.InitialObjects, "Namespace", "PriorityClass", "ServiceAccount"),
-        _of("role-controller", cluster_roles, "ClusterRole", "ClusterRoleBinding"),
-        _of(
+        _controller(
+            "bootstrap-controller", cluster_defaults.InitialObjects, "Namespace", "PriorityClass", "ServiceAccount"
+        ),
+        _controller("role-controller", cluster_roles, "ClusterRole", "ClusterRoleBinding"),
+        _controller(
             "root-ca-certificate-publisher",
             cluster_defaults.RootCertificate,
             "Namespace",
@@ -107,7 +109,7 @@ def controllers(
             "Secret",
             trust=settings.trust,
         ),
-        _of(
+        _controller(
             "token-controller",
             service_account_tokens,
             "Secret",
@@ -115,20 +117,22 @@ def controllers(
             trust=settings.trust,
             names=names,
         ),
-        _of("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
-        _of("overlay-controller", overlay_mode, "Node", "ClusterSettings"),
-        _of("node-controller", node_lifecycle, "Node", "Pod", detector=detector),
-        _of("reboot-controller", reboot, "Node"),
-        _of("extended-resource-controller", extended_resources, "Node"),
-        _of("deployment-controller", deployment, "Deployment", "ReplicaSet", "Pod", pause_seconds=0.02),
-        _of("replicaset-controller", replicaset, *_OF_REPLICA_SETS, pause_seconds=0.05, names=names),
-        _of("statefulset-controller", statefulset, *_OF_STATEFUL_SETS, pause_seconds=0.02),
-        _of("cronjob-controller", cronjob, "CronJob", "Job", pause_seconds=0.5),
-        _of("job-controller", job, "Job", "Pod", pause_seconds=0.02, names=names),
-        _of("daemonset-controller", daemonset, *_OF_DAEMON_SETS, pause_seconds=0.02, names=names),
-        _of("disruption-controller", disruption, "PodDisruptionBudget", "Pod", *_SCALED, pause_seconds=0.05),
-        _of("service-controller", service_addresses, "Service", "ClusterSettings", ranges=ranges),
-        _of(
+        _controller("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
+        _controller("overlay-controller", overlay_mode, "Node", "ClusterSettings"),
+        _controller("node-controller", node_lifecycle, "Node", "Pod", detector=detector),
+        _controller("reboot-controller", reboot, "Node"),
+        _controller("extended-resource-controller", extended_resources, "Node"),
+        _controller("deployment-controller", deployment, "Deployment", "ReplicaSet", "Pod", pause_seconds=0.02),
+        _controller("replicaset-controller", replicaset, *_REPLICA_SET_KINDS, pause_seconds=0.05, names=names),
+        _controller("statefulset-controller", statefulset, *_STATEFUL_SET_KINDS, pause_seconds=0.02),
+        _controller("cronjob-controller", cronjob, "CronJob", "Job", pause_seconds=0.5),
+        _controller("job-controller", job, "Job", "Pod", pause_seconds=0.02, names=names),
+        _controller("daemonset-controller", daemonset, *_DAEMON_SET_KINDS, pause_seconds=0.02, names=names),
+        _controller(
+            "disruption-controller", disruption, "PodDisruptionBudget", "Pod", *_SCALABLE_KINDS, pause_seconds=0.05
+        ),
+        _controller("service-controller", service_addresses, "Service", "ClusterSettings", ranges=ranges),
+        _controller(
             "endpoint-slice-controller",
             endpoints,
             "Service",
@@ -138,8 +142,8 @@ def controllers(
             "Node",
             pause_seconds=0.1,
         ),
-        _of("endpoint-mirroring-controller", endpoint_mirroring, "Endpoints", "Service", "EndpointSlice"),
-        _of(
+        _controller("endpoint-mirroring-controller", endpoint_mirroring, "Endpoints", "Service", "EndpointSlice"),
+        _controller(
             "load-balancer-controller",
             load_balancers,
             "Service",
@@ -149,25 +153,27 @@ def controllers(
             pause_seconds=0.05,
             detector=detector,
         ),
-        _of("ipaddress-controller", ip_addresses, *ip_addresses.WATCHED_KINDS, ranges=ranges),
-        _of("service-cidr-controller", service_cidrs, *service_cidrs.WATCHED_KINDS, ranges=ranges),
-        _of("flow-control-controller", flow_control, "FlowSchema", "PriorityLevelConfiguration"),
-        _of("storageclass-controller", cluster_defaults.LocalStorageClass, "StorageClass"),
-        _of("ephemeral-volume-controller", ephemeral_claims, "Pod", "PersistentVolumeClaim"),
-        _of(volume_binding.NAME, volume_binding, *_STORAGE, pause_seconds=0.02),
-        _of("volume-protection-controller", volume_lifecycle, *_STORAGE),
-        _of("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),
-        _of("csinode-controller", csi_nodes, "Node", "CSINode"),
-        _of("resource-slice-controller", resource_slices, *resource_slices.WATCHED_KINDS),
-        _of("resource-claim-controller", resource_claims, *resource_claims.WATCHED_KINDS),
-        _of("device-taint-eviction-controller", device_taints, *device_taints.WATCHED_KINDS, pause_seconds=0.5),
-        _of("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
-        _of("gateway-installation-controller", installation, *installation.WATCHED_KINDS),
-        _of("gateway-controller", gateway, *gateway.WATCHED_KINDS, pause_seconds=0.25),
-        _of("resourcequota-controller", resource_quotas, pause_seconds=1.0),
-        _of("definition-controller", custom_resource_definitions),
-        _of("api-service-controller", api_services, "APIService", "CustomResourceDefinition", pause_seconds=0.5),
-        _of(
+        _controller("ipaddress-controller", ip_addresses, *ip_addresses.WATCHED_KINDS, ranges=ranges),
+        _controller("service-cidr-controller", service_cidrs, *service_cidrs.WATCHED_KINDS, ranges=ranges),
+        _controller("flow-control-controller", flow_control, "FlowSchema", "PriorityLevelConfiguration"),
+        _controller("storageclass-controller", cluster_defaults.LocalStorageClass, "StorageClass"),
+        _controller("ephemeral-volume-controller", ephemeral_claims, "Pod", "PersistentVolumeClaim"),
+        _controller(volume_binding.NAME, volume_binding, *_STORAGE, pause_seconds=0.02),
+        _controller("volume-protection-controller", volume_lifecycle, *_STORAGE),
+        _controller("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),
+        _controller("csinode-controller", csi_nodes, "Node", "CSINode"),
+        _controller("resource-slice-controller", resource_slices, *resource_slices.WATCHED_KINDS),
+        _controller("resource-claim-controller", resource_claims, *resource_claims.WATCHED_KINDS),
+        _controller("device-taint-eviction-controller", device_taints, *device_taints.WATCHED_KINDS, pause_seconds=0.5),
+        _controller("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
+        _controller("gateway-installation-controller", installation, *installation.WATCHED_KINDS),
+        _controller("gateway-controller", gateway, *gateway.WATCHED_KINDS, pause_seconds=0.25),
+        _controller("resourcequota-controller", resource_quotas, pause_seconds=1.0),
+        _controller("definition-controller", custom_resource_definitions),
+        _controller(
+            "api-service-controller", api_services, "APIService", "CustomResourceDefinition", pause_seconds=0.5
+        ),
+        _controller(
             "extension-authentication-controller",
             extension_authentication,
             "Namespace",
@@ -176,27 +182,29 @@ def controllers(
             "Secret",
             trust=settings.trust,
         ),
-        _of("garbage-collector", garbage_collector),
-        _of("namespace-controller", namespaces),
-        _of("pod-garbage-collector", expiry.FinishedPods, "Pod", pause_seconds=10.0),
-        _of("certificate-request-cleaner", expiry.CertificateRequests, "CertificateSigningRequest"),
-        _of("pod-certificate-request-cleaner", expiry.PodCertificateRequests, "PodCertificateRequest"),
-        _of("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
+        _controller("garbage-collector", garbage_collector),
+        _controller("namespace-controller", namespaces),
+        _controller("pod-garbage-collector", expiry.FinishedPods, "Pod", pause_seconds=10.0),
+        _controller("certificate-request-cleaner", expiry.CertificateRequests, "CertificateSigningRequest"),
+        _controller("pod-certificate-request-cleaner", expiry.PodCertificateRequests, "PodCertificateRequest"),
+        _controller("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
     )
 
 
-def _of(name: str, decider: Any, *kinds: str, pause_seconds: float = 0.0, **arguments: Any) -> Controller:
-    """Build a controller from the module or class that has its functions.
+def _controller(
+    name: str, implementation: Any, *kinds: str, pause_seconds: float = 0.0, **arguments: Any
+) -> Controller:
+    """Build a controller from the module or class that defines its functions.
 
-    ``arguments``: what ``decide`` takes besides (view, key, now). Without ``kinds`` it follows all of them.
+    ``arguments`` are passed to ``decide`` after (view, key, now). Without ``kinds`` the controller watches all kinds.
     """
-    decide: Callable[..., Any] = decider.decide
+    decide: Callable[..., Any] = implementation.decide
     return Controller(
         name=name,
-        affected=decider.affected,
-        all_keys=decider.all_keys,
+        affected=implementation.affected,
+        all_keys=implementation.all_keys,
         decide=partial(decide, **arguments),
         kinds=frozenset(kinds) or None,
         pause_seconds=pause_seconds,
-        subjects=_SUBJECTS.get(decider, ()),
+        subjects=_SUBJECTS.get(implementation, ()),
     )

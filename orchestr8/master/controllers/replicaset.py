@@ -1,8 +1,7 @@
-"""Create and delete the pods of a ReplicaSet, and count the rest.
+"""Create and delete the pods of a ReplicaSet or ReplicationController, and maintain its status.
 
-A ReplicationController is the same under an older name. Pods belong to the set by owner reference (workload_pods.py). A
-pod that is being deleted or has finished no longer counts, so its replacement does not wait for its end. A scale-down
-deletes the pods whose loss costs least (``_cost``).
+Pods belong to a set by owner reference (workload_pods.py). Terminating and finished pods do not count as replicas, so
+their replacements start immediately. A scale-down deletes the pods that are cheapest to lose (``_deletion_rank``).
 
 Source: Kubernetes, "ReplicaSet", and the ranking in its controller_utils.
 """
@@ -36,33 +35,33 @@ from orchestr8.store.view import Change, View
 PodSet = ReplicaSet | ReplicationController
 _KINDS: dict[str, type[PodSet]] = {"ReplicaSet": ReplicaSet, "ReplicationController": ReplicationController}
 POD_DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
-_FAILURES_COUNT_SECONDS = 600
-_FAILURE_PAUSE_SECONDS_MAX = 300
-_REFUSED_PAUSE_SECONDS = 10
+_FAILURE_WINDOW_SECONDS = 600
+_BACKOFF_SECONDS_MAX = 300
+_REJECTED_RETRY_SECONDS = 10
 _FAILURE = "ReplicaFailure"
 
 
 def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
-    """Plan one set."""
+    """Reconcile one ReplicaSet or ReplicationController."""
     replica_set: PodSet | None = view.get(_KINDS[key.kind], key.namespace, key.name)
     if replica_set is None:
         return NOTHING
     selector = selectors.of_workload(replica_set.spec.selector)
     if replica_set.metadata.deletion_timestamp is not None:
         owned = [pod for pod in workload_pods.owned(view, replica_set) if selector.matches(pod.metadata.labels)]
-        return Plan(tuple(_count(replica_set, [pod for pod in owned if is_active(pod)], now.wall)))
+        return Plan(tuple(_status_writes(replica_set, [pod for pod in owned if is_active(pod)], now.wall)))
     claims, pods = workload_pods.claim(view, replica_set, selector)
     active = [pod for pod in pods if is_active(pod)]
-    wanted = 1 if replica_set.spec.replicas is None else replica_set.spec.replicas
-    missing = wanted - len(active)
-    held_until = _held_until(pods, wanted, now.wall) if missing > 0 else None
+    desired = 1 if replica_set.spec.replicas is None else replica_set.spec.replicas
+    missing = desired - len(active)
+    retry_at = _backoff_until(pods, desired, now.wall) if missing > 0 else None
     changes: list[Write] = []
     events: tuple[PlannedEvent, ...] = ()
-    refused = pod_admission.refusal_reason(replica_set.spec.template, key.namespace, view) if missing > 0 else ""
-    if refused:
-        held_until = now.wall + timedelta(seconds=_REFUSED_PAUSE_SECONDS)
-        events = (PlannedEvent(replica_set, "Warning", "FailedCreate", f"Error creating: {refused}"),)
-    elif missing > 0 and held_until is None:
+    rejection = pod_admission.refusal_reason(replica_set.spec.template, key.namespace, view) if missing > 0 else ""
+    if rejection:
+        retry_at = now.wall + timedelta(seconds=_REJECTED_RETRY_SECONDS)
+        events = (PlannedEvent(replica_set, "Warning", "FailedCreate", f"Error creating: {rejection}"),)
+    elif missing > 0 and retry_at is None:
         pod = workload_pods.pod_from_template(replica_set, replica_set.spec.template)
         created = [
             workload_pods.with_generated_name(pod, names)
@@ -75,38 +74,40 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
         changes = [Remove(pod) for pod in victims]
         events = workload_pods.pod_events(replica_set, victims, "SuccessfulDelete", "Deleted")
     return Plan(
-        writes=(*claims, *changes, *_count(replica_set, active, now.wall, refused)),
+        writes=(*claims, *changes, *_status_writes(replica_set, active, now.wall, rejection)),
         events=events,
-        wake_at=earliest(next_available(active, replica_set.spec.min_ready_seconds, now.wall), held_until),
+        wake_at=earliest(next_available(active, replica_set.spec.min_ready_seconds, now.wall), retry_at),
     )
 
 
 def pods_to_delete(active: list[Pod], count: int, now: datetime) -> list[Pod]:
-    """Return the ``count`` pods whose loss costs least."""
+    """Return the ``count`` pods that are cheapest to lose."""
     on_node = Counter(pod.spec.node_name for pod in active if pod.spec.node_name)
-    return sorted(active, key=lambda pod: _cost(pod, on_node, now))[:count]
+    return sorted(active, key=lambda pod: _deletion_rank(pod, on_node, now))[:count]
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a set's own key; for a pod, the set that owns it, or those that may adopt it."""
+    """Yield a changed set, or the owner or potential owners of a changed pod."""
     for kind, cls in _KINDS.items():
-        yield from workload_pods.affected(change, kind, partial(_may_adopt, view, cls))
+        yield from workload_pods.affected(change, kind, partial(_potential_owners, view, cls))
 
 
 def all_keys(view: View) -> Iterable[Key]:
     return (stored.key for kind in _KINDS for stored in view.stored_list(kind))
 
 
-def _may_adopt(view: View, cls: type[PodSet], orphan: Object) -> Iterator[Key]:
+def _potential_owners(view: View, cls: type[PodSet], orphan: Object) -> Iterator[Key]:
     if isinstance(orphan, Pod) and orphan.metadata.labels:
         for each in view.list(cls, orphan.metadata.namespace):
             if selectors.of_workload(each.spec.selector).matches(orphan.metadata.labels):
                 yield key_of(each)
 
 
-def _cost(pod: Pod, on_node: Counter[str], now: datetime) -> tuple[Any, ...]:
-    """Return a sort key that puts first what to delete first: unbound, pending, not ready, cheap by annotation,
-    crowded, young."""
+def _deletion_rank(pod: Pod, on_node: Counter[str], now: datetime) -> tuple[Any, ...]:
+    """Return the sort key for scale-down.
+
+    Deleted first: unscheduled pods, then pending, unready, lowest deletion cost, most replicas on the node, and newest.
+    """
     ready = pod.is_ready
     ready_at = available_at(pod, 0) or now
     restarts = max((status.restart_count for status in pod.status.container_statuses), default=0)
@@ -129,8 +130,8 @@ def _deletion_cost(pod: Pod) -> int:
     return int(text) if text.removeprefix("-").isdecimal() and len(text) <= 11 else 0
 
 
-def _count(replica_set: PodSet, active: list[Pod], now: datetime, refused: str = "") -> Iterator[Write]:
-    """Yield the new status if it changed. ``refused``: why missing pods may not be created."""
+def _status_writes(replica_set: PodSet, active: list[Pod], now: datetime, rejection: str = "") -> Iterator[Write]:
+    """Yield the status update, if there is one. ``rejection`` explains why missing pods cannot be created."""
     spec = replica_set.spec
     labels = spec.template.metadata.labels.items()
     min_ready_seconds = spec.min_ready_seconds or 0
@@ -141,34 +142,34 @@ def _count(replica_set: PodSet, active: list[Pod], now: datetime, refused: str =
         ready_replicas=sum(pod.is_ready for pod in active) or None,
         available_replicas=sum(is_available(pod, min_ready_seconds, now) for pod in active) or None,
         observed_generation=replica_set.metadata.generation,
-        conditions=_conditions(replica_set, refused, now),
+        conditions=_conditions(replica_set, rejection, now),
     )
     if status != replica_set.status:
         yield UpdateStatus(msgspec.structs.replace(replica_set, status=status))
 
 
-def _conditions(replica_set: PodSet, refused: str, now: datetime) -> tuple[Any, ...]:
-    """Return the conditions, with ReplicaFailure as long as pods are refused; conditions of others are left alone."""
+def _conditions(replica_set: PodSet, rejection: str, now: datetime) -> tuple[Any, ...]:
+    """Return the conditions, with ReplicaFailure while pods are rejected. Other conditions are preserved."""
     others = tuple(each for each in replica_set.status.conditions if each.type != _FAILURE)
-    if not refused:
+    if not rejection:
         return others
     since = transition_time(find_condition(replica_set, _FAILURE), "True", to_seconds(now))
     condition = ReplicaSetCondition if isinstance(replica_set, ReplicaSet) else ReplicationControllerCondition
     failure = condition(
-        type=_FAILURE, status="True", reason="FailedCreate", message=refused, last_transition_time=since
+        type=_FAILURE, status="True", reason="FailedCreate", message=rejection, last_transition_time=since
     )
     return (*others, failure)
 
 
-def _held_until(pods: list[Pod], wanted: int, now: datetime) -> datetime | None:
-    """Return when to create again, if pods failed more often lately than the set is large.
+def _backoff_until(pods: list[Pod], desired: int, now: datetime) -> datetime | None:
+    """Return when pod creation may resume, if there are at least as many recent failures as replicas.
 
-    The pause doubles each time.
+    The backoff doubles with each further round of failures.
     """
     failed = [pod.metadata.creation_timestamp for pod in pods if pod.status.phase == "Failed"]
-    recent = [at for at in failed if at is not None and at > now - timedelta(seconds=_FAILURES_COUNT_SECONDS)]
-    rounds = len(recent) // max(1, wanted)
+    recent = [at for at in failed if at is not None and at > now - timedelta(seconds=_FAILURE_WINDOW_SECONDS)]
+    rounds = len(recent) // max(1, desired)
     if rounds == 0:
         return None
-    at = max(recent) + timedelta(seconds=min(_FAILURE_PAUSE_SECONDS_MAX, 2 ** min(rounds - 1, 10)))
+    at = max(recent) + timedelta(seconds=min(_BACKOFF_SECONDS_MAX, 2 ** min(rounds - 1, 10)))
     return at if at > now else None

@@ -1,7 +1,7 @@
-"""Make the ResourceClaims of pods from their templates, and release claims when their pods have ended. Pure.
+"""Create pods' ResourceClaims from their templates, and release the claims when the pods finish. Pure.
 
-The scheduler allocates and reserves. Only a pod that names its node itself is reserved for here, on a claim that is
-allocated already. Source: Kubernetes, "Dynamic Resource Allocation".
+The scheduler normally allocates and reserves claims. This controller only reserves an already allocated claim for a pod
+that sets its own nodeName. Source: Kubernetes, "Dynamic Resource Allocation".
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = ("Pod", "ResourceClaim", "ResourceClaimTemplate")
 _NAME_IN_POD = "resource.kubernetes.io/pod-claim-name"
-_PREFIX_CHARS = 57  # with a hyphen and five characters, a name is no longer than a label
+_PREFIX_CHARS = 57  # with a hyphen and five characters, the name fits in a DNS label
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one pod or one claim."""
+    """Reconcile one pod or one ResourceClaim."""
     if key.kind == "Pod":
         pod = view.get(Pod, key.namespace, key.name)
-        return _pod(view, pod) if pod is not None and is_active(pod) else NOTHING
+        return _reconcile_pod(view, pod) if pod is not None and is_active(pod) else NOTHING
     claim = view.get(ResourceClaim, key.namespace, key.name)
-    return _claim(view, claim) if claim is not None else NOTHING
+    return _reconcile_claim(view, claim) if claim is not None else NOTHING
 
 
 def affected(changed: Change, view: View) -> Iterator[Key]:
@@ -73,15 +73,15 @@ def _waiting_pods(view: View, namespace: str | None) -> Iterator[Pod]:
 
 
 def _is_done(pod: Pod) -> bool:
-    """Return whether no container of the pod will run any more."""
+    """Return whether the pod will never run a container again."""
     return pod.has_finished or (pod.metadata.deletion_timestamp is not None and not pod.spec.node_name)
 
 
-def _pod(view: View, pod: Pod) -> Plan:
+def _reconcile_pod(view: View, pod: Pod) -> Plan:
     namespace, names = pod.metadata.namespace, pod_claims.claim_names(pod)
-    writes: dict[str, Write] = {}  # by claim: a pod may name one twice
-    made: list[PodResourceClaimStatus] = []
-    notes: list[PlannedEvent] = []
+    writes: dict[str, Write] = {}  # keyed by claim, because a pod can reference one twice
+    created: list[PodResourceClaimStatus] = []
+    events: list[PlannedEvent] = []
     for use in (each for each in pod.spec.resource_claims if each.name in names):
         name = names[use.name] or _own_claim_name(pod, use.name)
         claim = view.get(ResourceClaim, namespace, name)
@@ -92,16 +92,16 @@ def _pod(view: View, pod: Pod) -> Plan:
                     f'PodResourceClaim {use.name}: resource claim template "{use.resource_claim_template_name}":'
                     f' resourceclaimtemplate.resource.k8s.io "{use.resource_claim_template_name}" not found'
                 )
-                notes.append(PlannedEvent(pod, "Warning", "FailedResourceClaimCreation", message))
+                events.append(PlannedEvent(pod, "Warning", "FailedResourceClaimCreation", message))
                 continue
-            writes[name] = Create(_made_from(template, name, pod, use.name))
+            writes[name] = Create(_claim_from_template(template, name, pod, use.name))
         elif claim is not None and pod.spec.node_name and _can_reserve(pod, use.name, claim):
             writes[name] = UpdateStatus(pod_claims.reserved_for(claim, pod))
         if not names[use.name]:
-            made.append(PodResourceClaimStatus(name=use.name, resource_claim_name=name))
-    status = change(pod.status, resource_claim_statuses=(*pod.status.resource_claim_statuses, *made))
-    named = (UpdateStatus(change(pod, status=status)),) if made else ()
-    return Plan((*writes.values(), *named), tuple(notes))
+            created.append(PodResourceClaimStatus(name=use.name, resource_claim_name=name))
+    status = change(pod.status, resource_claim_statuses=(*pod.status.resource_claim_statuses, *created))
+    status_writes = (UpdateStatus(change(pod, status=status)),) if created else ()
+    return Plan((*writes.values(), *status_writes), tuple(events))
 
 
 def _can_reserve(pod: Pod, own_name: str, claim: ResourceClaim) -> bool:
@@ -113,12 +113,12 @@ def _can_reserve(pod: Pod, own_name: str, claim: ResourceClaim) -> bool:
 
 
 def _own_claim_name(pod: Pod, own_name: str) -> str:
-    """Return a name that looks generated and follows from the pod, so that no claim is ever made twice."""
+    """Return a name that looks generated but is derived from the pod, so that a claim is never created twice."""
     suffix = hashlib.sha256(f"{pod.metadata.uid}/{own_name}".encode()).hexdigest()[:5]
     return f"{f'{pod.metadata.name}-{own_name}'[:_PREFIX_CHARS].rstrip('.-')}-{suffix}"
 
 
-def _made_from(template: ResourceClaimTemplate, name: str, pod: Pod, own_name: str) -> ResourceClaim:
+def _claim_from_template(template: ResourceClaimTemplate, name: str, pod: Pod, own_name: str) -> ResourceClaim:
     metadata = ObjectMeta(
         name=name,
         namespace=pod.metadata.namespace,
@@ -129,11 +129,11 @@ def _made_from(template: ResourceClaimTemplate, name: str, pod: Pod, own_name: s
     return ResourceClaim(metadata=metadata, spec=template.spec.spec)
 
 
-def _claim(view: View, claim: ResourceClaim) -> Plan:
+def _reconcile_claim(view: View, claim: ResourceClaim) -> Plan:
     meta, before = claim.metadata, claim.status.reserved_for
     users = tuple(user for user in before if _may_use(view, meta.namespace, user))
     is_deleted = meta.deletion_timestamp is not None
-    # A claim that is allocated and has never had a user may be about to get one from another scheduler.
+    # Keep an allocated claim that has never been reserved, because another scheduler may be about to reserve it.
     if not users and (before or is_deleted) and pod_claims.PROTECTION in meta.finalizers:
         freed = without_finalizer(change(claim, status=ResourceClaimStatus()), pod_claims.PROTECTION)
         return Plan((Update(freed),))
@@ -142,7 +142,7 @@ def _claim(view: View, claim: ResourceClaim) -> Plan:
     owner = controller_of(claim)
     if users or is_deleted or owner is None or owner.kind != "Pod":
         return NOTHING
-    pod = view.get(Pod, meta.namespace, owner.name)  # without one, the garbage collector deletes the claim
+    pod = view.get(Pod, meta.namespace, owner.name)  # if the pod is gone, the garbage collector deletes the claim
     return Plan((Remove(claim),)) if pod is not None and pod.metadata.uid == owner.uid and _is_done(pod) else NOTHING
 
 

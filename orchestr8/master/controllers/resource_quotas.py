@@ -1,7 +1,7 @@
-"""Count the use of ResourceQuotas anew when something comes, goes or changes its size. Pure.
+"""Recompute the usage of ResourceQuotas when an object is created, deleted or resized. Pure.
 
-What comes is charged by the write that brings it (master/namespace_limits/quota_enforcement.py). This controller takes
-off what has gone, and finds what existed before the quota.
+New objects are charged by the write that creates them (master/namespace_limits/quota_enforcement.py). This controller
+releases the usage of deleted objects, and counts objects that existed before the quota.
 """
 
 from __future__ import annotations
@@ -25,19 +25,23 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one quota."""
+    """Reconcile one ResourceQuota."""
     quota = view.get(ResourceQuota, key.namespace, key.name)
     if quota is None:
         return NOTHING
     counted = msgspec.structs.replace(quota, status=quota_status(quota, total_usage(view, quota, now.wall)))
-    leaving = filter(None, map(stops_counting_at, view.list(Pod, key.namespace)))
-    wake_at = min((due for due in leaving if due > now.wall), default=None)
+    expiries = filter(None, map(stops_counting_at, view.list(Pod, key.namespace)))
+    wake_at = min((due for due in expiries if due > now.wall), default=None)
     return Plan((UpdateStatus(counted),) if counted != quota else (), wake_at=wake_at)
 
 
 def affected(change: Change, view: View) -> Iterable[Key]:
-    """Return the quotas of the namespace in which something came, went or may have changed its size."""
-    if change.before is not None and change.after is not None and _size(change.before.obj) == _size(change.after.obj):
+    """Return the quotas of the namespace in which an object was created, deleted or possibly resized."""
+    if (
+        change.before is not None
+        and change.after is not None
+        and _usage_inputs(change.before.obj) == _usage_inputs(change.after.obj)
+    ):
         return ()
     return (stored.key for stored in view.stored_list("ResourceQuota", change.key.namespace))
 
@@ -46,8 +50,8 @@ def all_keys(view: View) -> Iterable[Key]:
     return (stored.key for stored in view.stored_list("ResourceQuota"))
 
 
-def _size(obj: Object) -> tuple[Any, ...]:
-    """Return what decides how much the object takes of a quota."""
+def _usage_inputs(obj: Object) -> tuple[Any, ...]:
+    """Return the fields that determine the object's quota usage."""
     match obj:
         case Pod():
             return obj.spec, obj.has_finished, obj.metadata.deletion_timestamp

@@ -1,7 +1,7 @@
-"""Publish the devices that nodes report as ResourceSlices, with a DeviceClass for each of their resources. Pure.
+"""Publish the devices that nodes report as ResourceSlices, with a DeviceClass for each resource. Pure.
 
-A class that somebody else has made under the same name is left as it is.
-Source: Kubernetes, "Dynamic Resource Allocation", where drivers do this.
+A DeviceClass that a user created with the same name is left unchanged.
+Source: Kubernetes, "Dynamic Resource Allocation". There the drivers do this.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update, Write
 from orchestr8.store.view import Change, View
 
 WATCHED_KINDS = ("Node", "ResourceSlice", "DeviceClass")
-_CLASSES = Key("DeviceClass", "", "")  # stands for all of them
-_OURS = {"app.kubernetes.io/managed-by": DRIVER}
+_CLASSES = Key("DeviceClass", "", "")  # one key for all classes
+_MANAGED_LABELS = {"app.kubernetes.io/managed-by": DRIVER}
 _SLICE_DEVICES = 128
-_POOL_DEVICES_MAX = 32 * _SLICE_DEVICES  # so that one transaction replaces a whole pool
+_POOL_DEVICES_MAX = 32 * _SLICE_DEVICES  # so that one transaction can replace a whole pool
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan the slices of one node, or the classes."""
-    writes = tuple(_classes(view) if key == _CLASSES else _slices(view, key.name))
+    """Reconcile the slices of one node, or all DeviceClasses."""
+    writes = tuple(_class_writes(view) if key == _CLASSES else _slice_writes(view, key.name))
     if not writes:
         return NOTHING
     wake_at = new_kinds_at(view, now.wall)
@@ -59,11 +59,11 @@ def all_keys(view: View) -> Iterator[Key]:
 
 
 def _resources(node: Node) -> list[str]:
-    """Return the node's resources whose names can stand in an expression as they are: those that pods can ask for."""
+    """Return the node's resources with valid extended resource names, which need no escaping in CEL expressions."""
     return sorted(name for name in node.status.devices if "/" in name and not syntax.qualified_name(name))
 
 
-def _slices(view: View, node_name: str) -> Iterator[Write]:
+def _slice_writes(view: View, node_name: str) -> Iterator[Write]:
     stored = {
         each.metadata.name: each
         for each in view.list(ResourceSlice)
@@ -73,10 +73,10 @@ def _slices(view: View, node_name: str) -> Iterator[Write]:
     generation = max((each.spec.pool.generation for each in stored.values()), default=0)
     if {name: each.spec for name, each in stored.items()} == _pool(node, generation):
         return
-    wanted = _pool(node, generation + 1)
-    yield from (Remove(each) for name, each in stored.items() if name not in wanted)
+    desired = _pool(node, generation + 1)
+    yield from (Remove(each) for name, each in stored.items() if name not in desired)
     owners = (owner_reference(node),) if node is not None else ()
-    for name, spec in wanted.items():
+    for name, spec in desired.items():
         if name in stored:
             yield Update(with_metadata(change(stored[name], spec=spec), owner_references=owners))
         else:
@@ -84,7 +84,7 @@ def _slices(view: View, node_name: str) -> Iterator[Write]:
 
 
 def _pool(node: Node | None, generation: int) -> dict[str, ResourceSliceSpec]:
-    """Return the slices of a node by their names."""
+    """Return the desired slices of a node, by name."""
     if node is None:
         return {}
     name = node.metadata.name
@@ -99,17 +99,17 @@ def _pool(node: Node | None, generation: int) -> dict[str, ResourceSliceSpec]:
 
 
 def _device(resource: str, unit_id: str) -> Device:
-    facts = {"resource": resource, "id": unit_id}
-    attributes = {name: DeviceAttribute(string=attribute_text(text)) for name, text in facts.items()}
+    values = {"resource": resource, "id": unit_id}
+    attributes = {name: DeviceAttribute(string=attribute_text(text)) for name, text in values.items()}
     return Device(name=device_name(resource, unit_id), attributes=attributes)
 
 
-def _classes(view: View) -> Iterator[Write]:
-    wanted = {class_name(resource): resource for node in view.list(Node) for resource in _resources(node)}
+def _class_writes(view: View) -> Iterator[Write]:
+    desired = {class_name(resource): resource for node in view.list(Node) for resource in _resources(node)}
     for each in view.list(DeviceClass):
-        if wanted.pop(each.metadata.name, None) is None and _OURS.items() <= each.metadata.labels.items():
+        if desired.pop(each.metadata.name, None) is None and _MANAGED_LABELS.items() <= each.metadata.labels.items():
             yield Remove(each)
-    for name, resource in wanted.items():
+    for name, resource in desired.items():
         text = f'device.driver == "{DRIVER}" && device.attributes["{DRIVER}"].resource == "{attribute_text(resource)}"'
         spec = DeviceClassSpec(selectors=(DeviceSelector(cel=CELDeviceSelector(expression=text)),))
-        yield Create(DeviceClass(metadata=ObjectMeta(name=name, labels=_OURS), spec=spec))
+        yield Create(DeviceClass(metadata=ObjectMeta(name=name, labels=_MANAGED_LABELS), spec=spec))

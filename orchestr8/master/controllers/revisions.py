@@ -1,8 +1,8 @@
-"""Keep the templates that a workload had, so that ``kubectl rollout history`` and ``undo`` find them. Pure.
+"""Keep the past templates of a workload for ``kubectl rollout history`` and ``undo``. Pure.
 
-A revision of a Deployment is a ReplicaSet, with its number in an annotation. A revision of a StatefulSet or DaemonSet
-is a ControllerRevision: its ``data`` is the patch that restores the template. Going back to an older template gives its
-revision a new number instead of creating another. A revision that a pod still has is kept.
+A Deployment revision is a ReplicaSet with its number in an annotation. A StatefulSet or DaemonSet revision is a
+ControllerRevision whose ``data`` is the patch that restores the template. A rollback renumbers the existing revision
+instead of creating a new one. A revision is kept while a pod uses it.
 
 Source: Kubernetes, "Deployments" (revision, pod-template-hash, revision-history), "StatefulSets" (revision history),
 "Perform a Rollback on a DaemonSet", ControllerRevision.
@@ -38,16 +38,16 @@ _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _HASH_CHARS = 10
 _REVISION_HISTORY_CHARS = 2_000
 _REVISION_MAX = 2**63 - 1  # kubectl reads it as an int64
-# On a pod of a StatefulSet its revision's name, on one of a DaemonSet and on the revision itself the name's last part.
+# On StatefulSet pods this label is the revision's name. On DaemonSet pods and on the revision, it is the hash suffix.
 REVISION_LABEL = "controller-revision-hash"
 _HISTORY_LIMIT = 10
 _NAME_CHARS = 223  # with its hash, a name stays within 253 characters
 
 
 def current_replica_set(deployment: Deployment, replica_sets: Iterable[ReplicaSet]) -> ReplicaSet | None:
-    """Return the oldest ReplicaSet whose template is the Deployment's, the hash label aside."""
-    wanted = _without_hash(deployment.spec.template)
-    same = [each for each in replica_sets if _without_hash(each.spec.template) == wanted]
+    """Return the oldest ReplicaSet with the Deployment's template, ignoring the hash label."""
+    desired = _without_hash(deployment.spec.template)
+    same = [each for each in replica_sets if _without_hash(each.spec.template) == desired]
     return min(same, key=oldest_first, default=None)
 
 
@@ -57,7 +57,7 @@ def oldest_first(replica_set: ReplicaSet) -> tuple[float, str]:
 
 
 def template_hash(deployment: Deployment) -> str:
-    """Return ten characters that name the template; a collision count in the status leads to another name."""
+    """Return a ten-character hash of the template and the status's collision count."""
     digest = hashlib.blake2b(codec.encode(deployment.spec.template), digest_size=8)
     digest.update(str(deployment.status.collision_count or 0).encode())
     number = int.from_bytes(digest.digest(), "big")
@@ -76,7 +76,7 @@ def revision_number(replica_set: ReplicaSet) -> int:
 
 
 def next_revision_number(old: Sequence[ReplicaSet]) -> int:
-    """Return the number of the current revision: one more than that of any other."""
+    """Return the number for the current revision, which is one more than the highest old revision."""
     return min(max(map(revision_number, old), default=0) + 1, _REVISION_MAX)
 
 
@@ -106,8 +106,7 @@ def new_replica_set(deployment: Deployment, number: int, replicas: int, max_repl
 
 
 def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_replicas: int) -> ReplicaSet:
-    """Return the set with the Deployment's annotations, the revision number (older ones kept as history) and the
-    totals."""
+    """Return the set with the Deployment's annotations, the revision number and history, and the replica totals."""
     old = replica_set.metadata.annotations
     annotations = {name: text for name, text in old.items() if name in NOT_OF_A_REVISION}
     annotations |= {
@@ -123,7 +122,7 @@ def annotated(replica_set: ReplicaSet, deployment: Deployment, number: int, max_
 
 
 def with_totals(replica_set: ReplicaSet, deployment: Deployment, max_replicas: int) -> ReplicaSet:
-    """Record the total that this ReplicaSet's size was computed from; a later change of the total shows by it."""
+    """Record the totals that this ReplicaSet was sized for, so that later scaling can be detected."""
     totals = {DESIRED_REPLICAS: str(deployment.spec.replicas or 0), MAX_REPLICAS: str(max_replicas)}
     return with_metadata(replica_set, annotations={**replica_set.metadata.annotations, **totals})
 
@@ -138,9 +137,9 @@ def _without_hash(template: PodTemplateSpec) -> PodTemplateSpec:
 
 
 class TemplateHistory(msgspec.Struct, frozen=True):
-    """Holds the revision of the set's own template (``update``) and the one that is being left (``current``).
+    """The revision of the workload's template (``update``) and the revision that it replaces (``current``).
 
-    They are the same when no update is under way.
+    They are the same when no update is in progress.
     """
 
     current: ControllerRevision
@@ -152,7 +151,8 @@ class TemplateHistory(msgspec.Struct, frozen=True):
         """Return the template of ``current`` or ``update``."""
         controller_revision = self.current if revision == self.current.metadata.name else self.update
         value = {name: part for name, part in controller_revision.data["spec"]["template"].items() if name != "$patch"}
-        return msgspec.json.decode(msgspec.json.encode(value), type=PodTemplateSpec)  # its metadata may have raw JSON
+        # the metadata may contain raw JSON
+        return msgspec.json.decode(msgspec.json.encode(value), type=PodTemplateSpec)
 
 
 def revision_of(labelled: Pod | ControllerRevision) -> str:
@@ -162,22 +162,22 @@ def revision_of(labelled: Pod | ControllerRevision) -> str:
 def read_history(
     view: View, workload: StatefulSet | DaemonSet, pods: Sequence[Pod], current_name: str = ""
 ) -> TemplateHistory:
-    """Return the revisions that exist and shall exist; ``writes`` makes them so.
+    """Return the workload's revisions, with the ``writes`` that create, renumber and prune them.
 
-    ``current_name``: the name of the revision that was current.
+    ``current_name`` is the name of the previously current revision.
     """
     uid = workload.metadata.uid
     known = [
         each for each in view.owned_by(uid) if isinstance(each, ControllerRevision) and is_controlled_by(each, uid)
     ]
     known.sort(key=lambda each: (each.revision, each.metadata.name))
-    data = _data(workload)
+    data = _revision_data(workload)
     newest = known[-1].revision if known else 0
     writes: list[Write] = []
     collisions = workload.status.collision_count or 0
     same = [each for each in known if each.data == data]
     if not same:
-        update, collisions = _new(view, workload, data, newest + 1, collisions)
+        update, collisions = _new_revision(view, workload, data, newest + 1, collisions)
         writes.append(Create(update))
     elif same[-1].revision < newest:
         update = msgspec.structs.replace(same[-1], revision=newest + 1)
@@ -192,20 +192,20 @@ def read_history(
     idle = [each for each in known if each.metadata.name not in used_names and revision_of(each) not in used_names]
     limit = workload.spec.revision_history_limit
     surplus = len(idle) - (_HISTORY_LIMIT if limit is None else limit)
-    if (limit or 0) >= 0:  # a negative limit keeps all
+    if (limit or 0) >= 0:  # a negative limit keeps all revisions
         writes += [Remove(each) for each in idle[: max(0, surplus)]]
     return TemplateHistory(current, update, collisions, tuple(writes))
 
 
-def _data(workload: StatefulSet | DaemonSet) -> dict[str, object]:
+def _revision_data(workload: StatefulSet | DaemonSet) -> dict[str, object]:
     template = codec.to_builtins(workload.spec.template)
     return {"spec": {"template": {**template, "$patch": "replace"}}}
 
 
-def _new(
+def _new_revision(
     view: View, workload: StatefulSet | DaemonSet, data: dict[str, object], number: int, collisions: int
 ) -> tuple[ControllerRevision, int]:
-    """Return a revision under a free name, and how often a name was taken, which is part of the name."""
+    """Return a revision with an unused name, and the collision count that was hashed into that name."""
     meta = workload.metadata
     while True:
         digest = hashlib.blake2b(canonical.encode([data, collisions]), digest_size=5)

@@ -1,7 +1,7 @@
-"""Compute how far each ReplicaSet of a Deployment may go in one step. Numbers in, numbers out.
+"""Compute how far each ReplicaSet of a Deployment can scale in one rollout step. Pure arithmetic.
 
-Two promises hold after every step, whatever pods do meanwhile: no more than ``replicas + max_surge`` pods are asked
-for, and no step takes away an available pod while fewer than ``replicas - max_unavailable`` would be left.
+Two invariants hold after every step, whatever the pods do meanwhile: at most ``replicas + max_surge`` pods are
+requested, and no step removes an available pod if fewer than ``replicas - max_unavailable`` would remain.
 
 Source: Kubernetes, "Deployments" (rolling update, proportional scaling).
 """
@@ -20,16 +20,16 @@ class RolloutBounds(msgspec.Struct, frozen=True):
 
 
 class ReplicaSetSize(msgspec.Struct, frozen=True):
-    """Counts one ReplicaSet's pods: asked for, and available (never more than asked for)."""
+    """The desired and available pod counts of one ReplicaSet. ``available`` never exceeds ``replicas``."""
 
     replicas: int
     available: int
 
 
 def rollout_bounds(replicas: int, max_surge: int | str | None, max_unavailable: int | str | None) -> RolloutBounds:
-    """Resolve percentages into counts: surge rounds up, unavailable down.
+    """Resolve percentages into counts, rounding maxSurge up and maxUnavailable down.
 
-    Both zero would stop the rollout, so one pod may be missing then.
+    If both are zero the rollout could not progress, so one pod is allowed to be unavailable.
     """
     surge = resolve_percentage(max_surge, replicas, up=True)
     unavailable = resolve_percentage(max_unavailable, replicas, up=False)
@@ -38,22 +38,22 @@ def rollout_bounds(replicas: int, max_surge: int | str | None, max_unavailable: 
     return RolloutBounds(replicas, surge, min(unavailable, replicas))
 
 
-def new_replicas(bound: RolloutBounds, new: int, old: Sequence[int]) -> int:
-    """Return what the new ReplicaSet may ask for now."""
-    if new > bound.replicas:
-        return bound.replicas
-    capacity = bound.replicas + bound.max_surge - new - sum(old)
-    return new + max(0, min(capacity, bound.replicas - new))
+def new_replicas(bounds: RolloutBounds, new: int, old: Sequence[int]) -> int:
+    """Return the next replica count of the new ReplicaSet."""
+    if new > bounds.replicas:
+        return bounds.replicas
+    capacity = bounds.replicas + bounds.max_surge - new - sum(old)
+    return new + max(0, min(capacity, bounds.replicas - new))
 
 
-def old_replicas(bound: RolloutBounds, new: ReplicaSetSize, old: Sequence[ReplicaSetSize]) -> list[int]:
-    """Return what each old ReplicaSet, oldest first, may keep.
+def old_replicas(bounds: RolloutBounds, new: ReplicaSetSize, old: Sequence[ReplicaSetSize]) -> list[int]:
+    """Return the next replica count of each old ReplicaSet, oldest first.
 
-    Pods that are not available go first: they cost nothing.
+    Unavailable pods are removed first, because removing them does not reduce availability.
     """
-    min_available = bound.replicas - bound.max_unavailable
+    min_available = bounds.replicas - bounds.max_unavailable
     kept = [share.replicas for share in old]
-    # A new pod that is not there yet is still owed; what was asked for and is not needed can go.
+    # Only available new pods count. Old replicas beyond the minimum availability can be removed.
     budget = new.available + sum(kept) - min_available
     for index, share in enumerate(old):
         removed = max(0, min(budget, share.replicas - share.available))
@@ -68,15 +68,15 @@ def old_replicas(bound: RolloutBounds, new: ReplicaSetSize, old: Sequence[Replic
     return kept
 
 
-def proportional(bound: RolloutBounds, shares: Sequence[int], largest_totals: Sequence[int]) -> list[int]:
-    """Spread a new total over the ReplicaSets of an unfinished rollout, in proportion to what each has.
+def proportional(bounds: RolloutBounds, shares: Sequence[int], largest_totals: Sequence[int]) -> list[int]:
+    """Distribute a new total over the ReplicaSets of an unfinished rollout, in proportion to their sizes.
 
-    ``largest_totals``: the total (replicas + surge) that each share was computed from. The largest share takes the
-    rest.
+    ``largest_totals``: the total (replicas + surge) that each share was computed from. The largest share gets the
+    remainder.
     """
-    if bound.replicas == 0:
+    if bounds.replicas == 0:
         return [0] * len(shares)
-    total = bound.replicas + bound.max_surge
+    total = bounds.replicas + bounds.max_surge
     missing = total - sum(shares)
     result = list(shares)
     remaining = missing
@@ -92,7 +92,7 @@ def proportional(bound: RolloutBounds, shares: Sequence[int], largest_totals: Se
 
 
 def resolve_percentage(value: int | str | None, total: int, *, up: bool) -> int:
-    """Return a number, or a percentage of ``total`` rounded up or down; 0 for None and for what is neither."""
+    """Return an integer, or a percentage of ``total`` rounded up or down. None and invalid values give 0."""
     if value is None:
         return 0
     if isinstance(value, int):

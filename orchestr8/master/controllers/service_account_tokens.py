@@ -1,8 +1,8 @@
-"""Fill Secrets of type kubernetes.io/service-account-token: lasting tokens for programs that cannot ask for new ones.
+"""Populate kubernetes.io/service-account-token Secrets with long-lived tokens, for clients that cannot refresh one.
 
-The user who creates one names an account in its annotation; the token, the CA certificate and the namespace are filled
-in. The token is good until the Secret or the account goes, and the Secret goes with the account. One whose account does
-not exist yet waits for it. A rotation of the CA replaces the token.
+A user creates the Secret and names a ServiceAccount in its annotation. The controller adds the token, the CA
+certificate and the namespace, once that account exists. The token is valid until the Secret or the account is deleted,
+and the Secret is deleted with the account. A CA rotation replaces the token.
 
 Source: Kubernetes, "Service Accounts" (manually create a long-lived API token).
 """

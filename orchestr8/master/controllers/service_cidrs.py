@@ -1,4 +1,4 @@
-"""Say in each added ServiceCIDR whether it is Ready, and keep a deleted one while a Service needs it. Pure.
+"""Maintain the Ready condition of added ServiceCIDRs, and block their deletion while Services need them. Pure.
 
 Source: Kubernetes, "Extend Service IP Ranges".
 """
@@ -20,7 +20,13 @@ from orchestr8.clock import to_seconds
 from orchestr8.master import settings
 from orchestr8.master.batches import key_of
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.service_ranges import Obstacle, ServiceRanges, added_ranges, networks_of, offers
+from orchestr8.master.controllers.service_ranges import (
+    Obstacle,
+    ServiceRanges,
+    added_ranges,
+    contains_usable_address,
+    networks_of,
+)
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Update, UpdateStatus
 from orchestr8.store.view import Change, View
@@ -30,7 +36,7 @@ PROTECTION = "networking.k8s.io/service-cidr-finalizer"
 
 
 def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
-    """Plan one added range."""
+    """Reconcile one added ServiceCIDR."""
     added = view.get(ServiceCIDR, "", key.name)
     if added is None:
         return NOTHING
@@ -47,7 +53,7 @@ def decide(view: View, key: Key, now: Moment, ranges: ServiceRanges) -> Plan:
 
 def affected(changed: Change, view: View) -> Iterator[Key]:
     kind = changed.key.kind
-    if kind == "ServiceCIDR" or (view.count("ServiceCIDR") > 1 and _bears_on_ranges(changed)):
+    if kind == "ServiceCIDR" or (view.count("ServiceCIDR") > 1 and _affects_ranges(changed)):
         for added in added_ranges(view):
             if kind != "Service" or added.metadata.deletion_timestamp is not None:
                 yield key_of(added)
@@ -57,28 +63,28 @@ def all_keys(view: View) -> Iterator[Key]:
     return map(key_of, added_ranges(view))
 
 
-def _bears_on_ranges(changed: Change) -> bool:
+def _affects_ranges(changed: Change) -> bool:
     if changed.key.kind == "EndpointSlice":
         return changed.key[1:] == API_SERVICE
     if changed.before is None or changed.after is None:
         return True
-    return _decisive_part(changed.before.obj) != _decisive_part(changed.after.obj)
+    return _relevant_fields(changed.before.obj) != _relevant_fields(changed.after.obj)
 
 
-def _decisive_part(obj: Object) -> object:
+def _relevant_fields(obj: Object) -> object:
     if isinstance(obj, Node):
         return obj.status.addresses, obj.status.node_info
     return obj.spec.held_cluster_ips if isinstance(obj, Service) else obj
 
 
 def _is_needed(view: View, deleted: ServiceCIDR, ranges: ServiceRanges) -> bool:
-    """Return whether a Service has an address in the range that no range in use offers."""
+    """Return whether a Service has an address in this range that no other usable range contains."""
     own = networks_of(deleted)
     others = [each for family in ranges.networks for each in ranges.open_networks(view, family)]
     texts = (text for service in view.list(Service) for text in service.spec.held_cluster_ips)
     held = (parse_address(text) for text in texts if not syntax.address(text))
-    inside = (address for address in held if any(offers(each, address) for each in own))
-    return any(not any(offers(each, address) for each in others) for address in inside)
+    inside = (address for address in held if any(contains_usable_address(each, address) for each in own))
+    return any(not any(contains_usable_address(each, address) for each in others) for address in inside)
 
 
 def _status(added: ServiceCIDR, obstacle: Obstacle | None, now: Moment) -> ServiceCIDRStatus:

@@ -1,7 +1,7 @@
-"""Say which ranges the addresses of Services come from: those of the settings, and those that ServiceCIDRs add. Pure.
+"""The ranges that Service addresses are allocated from: the configured ones, plus added ServiceCIDRs. Pure.
 
-Whether an added range may be used is decided from the state, not read from its condition: so a Service may be created
-right after its range, and no status that somebody writes opens a range that would harm the cluster.
+Whether an added range is usable is computed from the state, not read from its condition. A Service can therefore be
+created immediately after its range, and a user-written status cannot enable a range that would harm the cluster.
 
 Source: Kubernetes, "Extend Service IP Ranges".
 """
@@ -22,7 +22,7 @@ from orchestr8.master import settings
 from orchestr8.master.pod_admission import has_previous_version
 from orchestr8.store.view import View
 
-DEFAULT_RANGE = "kubernetes"  # the ServiceCIDR that shows the ranges of the settings
+DEFAULT_RANGE = "kubernetes"  # the ServiceCIDR that reflects the configured ranges
 Networks = Mapping[str, Network]  # by family
 _SPECIAL = (
     *("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4"),
@@ -31,7 +31,7 @@ _SPECIAL = (
 
 
 class Obstacle(msgspec.Struct, frozen=True):
-    """Says why a ServiceCIDR gives no addresses, in the words of its condition Ready."""
+    """The reason why a ServiceCIDR is not usable, as reported in its Ready condition."""
 
     reason: str
     message: str
@@ -42,14 +42,15 @@ TERMINATING = Obstacle(
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR",
 )
 _OLDER_HOST = Obstacle(
-    "UpgradePending", "a host runs version 0.1.0, which knows only the range of the settings: upgrade all hosts"
+    "UpgradePending", "a host runs version 0.1.0, which supports only the configured service range: upgrade all hosts"
 )
 
 
 class ServiceRanges(msgspec.Struct, frozen=True):
-    """Holds the ranges of the settings.
+    """The configured ranges.
 
-    ``networks``: by family. ``first_port`` and ``last_port`` are both part of the range. ``cluster_cidr``: of pods.
+    ``networks`` is keyed by IP family. ``first_port`` and ``last_port`` are inclusive. ``cluster_cidr`` is the pod
+    CIDR.
     """
 
     networks: Networks
@@ -59,7 +60,7 @@ class ServiceRanges(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, service_cidr: str, node_port_range: str, cluster_cidr: str) -> ServiceRanges:
-        """Parse the settings' text: ``10.96.0.0/16`` and ``30000-32767``. Raises ValueError."""
+        """Parse settings such as ``10.96.0.0/16`` and ``30000-32767``. Raises ValueError."""
         first, _, last = node_port_range.partition("-")
         return cls({"IPv4": IPv4Network(service_cidr)}, int(first), int(last), cluster_cidr)
 
@@ -70,7 +71,7 @@ class ServiceRanges(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, networks={**self.networks, "IPv6": IPv6Network(service_cidr)})
 
     def open_networks(self, view: View, family: str) -> Iterator[Network]:
-        """Yield the networks of a family that give addresses. Added ones come last, and cost nothing until then."""
+        """Yield the usable networks of a family. Added ranges come last and are evaluated lazily."""
         own = self.networks[family]
         yield own
         for added in added_ranges(view):
@@ -78,25 +79,23 @@ class ServiceRanges(msgspec.Struct, frozen=True):
                 yield from (each for each in networks_of(added) if each.version == own.version)
 
     def obstacle(self, view: View, added: ServiceCIDR) -> Obstacle | None:
-        """Return why an added range gives no addresses, or None if it does."""
+        """Return why an added range is not usable, or None if it is."""
         if added.metadata.deletion_timestamp is not None:
             return TERMINATING
         networks = networks_of(added)
-        for text, what in self._taken(view):
+        for text, description in self._reserved_ranges(view):
             taken = parse_network(text, strict=False)
             for network in networks:
                 if network.version == taken.version and network.overlaps(taken):
-                    return Obstacle("Overlapping", f"{network} overlaps {text}, {what}: choose another range")
+                    return Obstacle("Overlapping", f"{network} overlaps {text}, {description}: choose another range")
         return _OLDER_HOST if has_previous_version(view) else None
 
-    def _taken(self, view: View) -> Iterator[tuple[str, str]]:
-        """Yield each address or network that no Service may have, and what it is."""
-        wanted = settings.cluster_settings(view)
-        hosts = host_reservations(wanted, view.list(Node), view.get(EndpointSlice, *API_SERVICE))
-        yield from ((each, "which is for special purposes") for each in _SPECIAL)
-        yield from (
-            (each, "the range of pods") for each in (self.cluster_cidr, wanted.spec.network.pod_cidr_v6) if each
-        )
+    def _reserved_ranges(self, view: View) -> Iterator[tuple[str, str]]:
+        """Yield each address or CIDR that Services must not use, with a description."""
+        cluster = settings.cluster_settings(view)
+        hosts = host_reservations(cluster, view.list(Node), view.get(EndpointSlice, *API_SERVICE))
+        yield from ((each, "a special-purpose range") for each in _SPECIAL)
+        yield from ((each, "the pod CIDR") for each in (self.cluster_cidr, cluster.spec.network.pod_cidr_v6) if each)
         yield from ((each, "the address of a node") for each in sorted(hosts.nodes) if each)
         yield from ((each, "the address of a master") for each in sorted(hosts.masters))
 
@@ -109,6 +108,6 @@ def networks_of(added: ServiceCIDR) -> list[Network]:
     return [parse_network(each, strict=False) for each in added.spec.cidrs]
 
 
-def offers(network: Network, address: Address) -> bool:
+def contains_usable_address(network: Network, address: Address) -> bool:
     """Return whether a Service may have this address of the network: any but the first and the last."""
     return address in network and address not in (network.network_address, network.broadcast_address)

@@ -1,12 +1,12 @@
-"""Turn a plan into transactions: compares, whole objects, uids, timestamps, generations. Pure.
+"""Turn a plan into transactions, adding preconditions, uids, timestamps and generations. Pure.
 
-What controllers create is held to the limits of its namespace, as what users create. Deciders ask beforehand whether
-one more pod may be created at all (pod_admission.py) and report why not; ``within_namespace_limits`` cuts a plan that
-would create more than quotas allow, and charges the quotas with it.
+Objects that controllers create are subject to namespace limits, like those that users create. Controllers first check
+whether a pod would be admitted at all (pod_admission.py) and report a rejection. ``within_namespace_limits`` then
+truncates a plan that exceeds a quota, and charges the quotas in the same plan.
 
-Every transaction also requires that the object which the plan was made for has not changed since: what was decided on
-an old spec is decided again. Writes into a namespace that is being deleted or gone are left out; nothing would keep
-them. A plan that fits is one transaction; a longer one is cut in order, each part safe by itself.
+Every transaction requires that the reconciled object is unchanged, so a plan based on an old spec is recomputed.
+Creations in a terminating or missing namespace are dropped. A plan that is too large for one transaction is split in
+order, and each part must be safe on its own.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key, Put, 
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, UpdateQuota, UpdateStatus, Write
 from orchestr8.store.view import View
 
-# One changed pod spoils the whole transaction that would have changed it: such writes travel in smaller parts.
+# One concurrently modified pod fails its whole transaction, so guarded writes are sent in smaller batches.
 GUARDED_WRITES = 100
-_MANAGER = "kube-controller-manager"  # what tools that leave fields to controllers know them by
-_OVERHEAD_BYTES = 512  # keys and compares of one write
-_REFUSED_PAUSE_SECONDS = 10
+_MANAGER = "kube-controller-manager"  # the field manager name by which tools recognize controllers
+_OVERHEAD_BYTES = 512  # keys and preconditions of one write
+_REJECTED_RETRY_SECONDS = 10
 
 
 class _Step(msgspec.Struct, frozen=True):
@@ -49,12 +49,12 @@ class _Step(msgspec.Struct, frozen=True):
 
 
 class _PodAdmission:
-    """Complete the new pods of one plan, once for all in a row that differ only in their names."""
+    """Admission for the new pods of one plan. Consecutive pods that differ only by name share one result."""
 
     def __init__(self, view: View, eviction_seconds: int) -> None:
         self._view = view
         self._eviction_seconds = eviction_seconds
-        self._last: tuple[Pod, Pod] | None = None  # without a name: as planned, and complete
+        self._last: tuple[Pod, Pod] | None = None  # the last pod, without its name, before and after admission
 
     def apply(self, pod: Pod) -> Pod:
         nameless = with_metadata(pod, name="")
@@ -71,9 +71,9 @@ def transactions(
     names: NameGenerator,
     eviction_seconds: int = limits.EVICTION_SECONDS,
 ) -> list[Txn]:
-    """Return the transactions in the order in which to propose them.
+    """Return the transactions in the order in which they must be proposed.
 
-    ``subject``: the key that the plan was made for. ``eviction_seconds``: the cluster's setting, for new pods.
+    ``subject``: the reconciled key. ``eviction_seconds``: the cluster setting, applied to new pods.
     """
     guard = view.stored(*subject)
     first: tuple[Compare, ...] = (Compare(subject, guard.revision),) if guard is not None else ()
@@ -89,7 +89,7 @@ def transactions(
 
 
 def _cost(step: _Step) -> tuple[int, int, int]:
-    """Return what a step takes of a transaction's limits: writes, bytes, and objects that must not have changed."""
+    """Return a step's share of the transaction limits: writes, bytes and revision preconditions."""
     data_bytes = len(step.write.data) if isinstance(step.write, Put) else 0
     return 1, data_bytes + _OVERHEAD_BYTES, int(any(compare.revision > 0 for compare in step.compares))
 
@@ -126,7 +126,7 @@ def _create(view: View, obj: Object, now: datetime, names: NameGenerator) -> _St
         resource_version=None,
     )
     if isinstance(created, Job):
-        created = apply_defaults(created)  # its selector holds its uid
+        created = apply_defaults(created)  # its selector contains its uid
     key = key_of(created)
     return _Step((*compares, Compare(key, ABSENT)), put(created))
 
@@ -143,12 +143,12 @@ def _update(view: View, write: Update | UpdateStatus, now: datetime) -> _Step | 
     if stored is not None and meta.generation is not None and _spec(stored.obj) != _spec(obj):
         obj = with_metadata(obj, generation=meta.generation + 1)
     if stored is not None and meta.managed_fields and isinstance(write, Update):
-        obj = _managed(stored.obj, obj, write.subresource, now)
+        obj = _update_managed_fields(stored.obj, obj, write.subresource, now)
     return _Step((unchanged(obj),), put(obj))
 
 
-def _managed(old: Any, new: Any, subresource: str, now: datetime) -> Any:
-    """Return ``new`` with its field managers: a field that a controller changes is the controller's from then on."""
+def _update_managed_fields(old: Any, new: Any, subresource: str, now: datetime) -> Any:
+    """Return ``new`` with updated managedFields: the controller takes ownership of the fields that it changed."""
     writer = FieldManager(manager=_MANAGER, api_version=new.api_version, subresource=subresource, now=to_seconds(now))
     kind, entries = kinds.by_name(kinds.name_of(new)), new.metadata.managed_fields
     return with_metadata(new, managed_fields=after_update(kind, layout_of(kind.cls), old, new, entries, writer))
@@ -170,36 +170,36 @@ def _spec(obj: Object) -> Any:
 
 
 def within_namespace_limits(view: View, subject: Key, plan: Plan, now: datetime) -> Plan:
-    """Return ``plan`` up to the first object that is refused: what comes behind it may need it.
+    """Drop the first rejected creation and all later ones from ``plan``, because they may depend on it.
 
-    ``subject``: the key that the plan was decided for.
+    ``subject`` is the reconciled key.
     """
     namespaces = {write.obj.metadata.namespace for write in plan.writes if isinstance(write, Create)}
     if not any(has_limits(view, namespace) for namespace in namespaces):
         return plan
     ledger = QuotaCharges(view)
     writes: list[Write] = []
-    refused = ""
+    rejection = ""
     for write in plan.writes:
         if isinstance(write, Create):
-            settled = pod_admission.apply_admission(write.obj, view) if isinstance(write.obj, Pod) else write.obj
-            refused = refused or limit_violation(view, settled, ledger)
-            if refused:
+            admitted = pod_admission.apply_admission(write.obj, view) if isinstance(write.obj, Pod) else write.obj
+            rejection = rejection or limit_violation(view, admitted, ledger)
+            if rejection:
                 continue
         writes.append(write)
     charged = tuple(map(UpdateQuota, ledger.charged_quotas))
-    if not refused:
+    if not rejection:
         return msgspec.structs.replace(plan, writes=(*charged, *writes))
     stored = view.stored(*subject)
     events = (
-        (PlannedEvent(stored.obj, "Warning", "FailedCreate", f"Error creating: {refused}"),)
+        (PlannedEvent(stored.obj, "Warning", "FailedCreate", f"Error creating: {rejection}"),)
         if stored is not None
         else ()
     )
-    retry_at = now + timedelta(seconds=_REFUSED_PAUSE_SECONDS)
+    retry_at = now + timedelta(seconds=_REJECTED_RETRY_SECONDS)
     return msgspec.structs.replace(
         plan,
         writes=(*charged, *writes),
-        events=(*(note for note in plan.events if note.reason != "SuccessfulCreate"), *events),
+        events=(*(event for event in plan.events if event.reason != "SuccessfulCreate"), *events),
         wake_at=min(retry_at, plan.wake_at or retry_at),
     )

@@ -1,4 +1,4 @@
-"""Let a deleted VolumeAttributesClass go when no claim and no volume names it any more. Pure.
+"""Remove the finalizer of a deleted VolumeAttributesClass once no claim or volume references it. Pure.
 
 Source: Kubernetes, "Volume Attributes Classes".
 """
@@ -21,12 +21,12 @@ WATCHED_KINDS = ("VolumeAttributesClass", "PersistentVolume", "PersistentVolumeC
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one class."""
+    """Reconcile one VolumeAttributesClass."""
     attributes = view.get(VolumeAttributesClass, "", key.name)
     if attributes is None or attributes.metadata.deletion_timestamp is None:
         return NOTHING
     users = (*view.list(PersistentVolume), *view.list(PersistentVolumeClaim))
-    if any(key.name in _named_classes(each) for each in users):
+    if any(key.name in _referenced_classes(each) for each in users):
         return NOTHING
     return Plan((Update(without_finalizer(attributes, ATTRIBUTES_PROTECTION)),))
 
@@ -35,15 +35,15 @@ def affected(changed: Change, view: View) -> Iterator[Key]:
     if changed.key.kind == "VolumeAttributesClass":
         yield changed.key
     elif changed.before is not None:
-        yield from (Key("VolumeAttributesClass", "", name) for name in _named_classes(changed.before.obj) if name)
+        yield from (Key("VolumeAttributesClass", "", name) for name in _referenced_classes(changed.before.obj) if name)
 
 
 def all_keys(view: View) -> Iterator[Key]:
     return (key_of(each) for each in view.list(VolumeAttributesClass) if each.metadata.deletion_timestamp is not None)
 
 
-def _named_classes(obj: Object) -> tuple[str | None, ...]:
-    """Return the class of a volume; of a claim also those that it is being changed from and to."""
+def _referenced_classes(obj: Object) -> tuple[str | None, ...]:
+    """Return the object's class and, for a claim, the source and target classes of a pending modification."""
     if isinstance(obj, PersistentVolumeClaim):
         change = obj.status.modify_volume_status
         target = change.target_volume_attributes_class_name if change is not None else None

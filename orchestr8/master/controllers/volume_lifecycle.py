@@ -1,4 +1,4 @@
-"""Protect claims and volumes that are in use, and reclaim a volume when its claim has gone. Pure.
+"""Protect claims and volumes that are in use, and reclaim a volume after its claim is deleted. Pure.
 
 Source: Kubernetes, "Persistent Volumes" (storage object in use protection, reclaiming).
 """
@@ -28,16 +28,16 @@ from orchestr8.store.view import Change, View
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan one claim or one volume."""
+    """Reconcile one claim or one volume."""
     if key.kind == "PersistentVolumeClaim":
         claim = view.get(PersistentVolumeClaim, key.namespace, key.name)
-        return _claim(view, claim) if claim is not None else NOTHING
+        return _reconcile_claim(view, claim) if claim is not None else NOTHING
     volume = view.get(PersistentVolume, "", key.name)
     if volume is None:
         return NOTHING
     if BUSY in volume.metadata.annotations:
-        return _busy(volume, now.wall)
-    return _volume(view, volume, now.wall)
+        return _expire_busy_mark(volume, now.wall)
+    return _reconcile_volume(view, volume, now.wall)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -65,31 +65,31 @@ def all_keys(view: View) -> Iterator[Key]:
         yield key_of(volume)
 
 
-def _claim(view: View, claim: PersistentVolumeClaim) -> Plan:
+def _reconcile_claim(view: View, claim: PersistentVolumeClaim) -> Plan:
     meta = claim.metadata
     if meta.deletion_timestamp is None or claims.PROTECTION not in meta.finalizers:
         return NOTHING
-    if any(_holds(pod, meta.name) for pod in view.list(Pod, meta.namespace)):
+    if any(_is_using(pod, meta.name) for pod in view.list(Pod, meta.namespace)):
         return NOTHING
     return Plan((Update(without_finalizer(claim, claims.PROTECTION)),))
 
 
-def _holds(pod: Pod, claim_name: str) -> bool:
-    """Return whether the pod uses the claim; one that is on no node, or has finished, uses nothing."""
+def _is_using(pod: Pod, claim_name: str) -> bool:
+    """Return whether the pod uses the claim. Unscheduled and finished pods do not count."""
     return bool(pod.spec.node_name) and not pod.has_finished and uses_claim(pod, claim_name)
 
 
-def _busy(volume: PersistentVolume, now: datetime) -> Plan:
-    """Plan the end of a hold that was not renewed: whoever moves or restores the volume renews it again and again."""
-    until = _until(volume)
+def _expire_busy_mark(volume: PersistentVolume, now: datetime) -> Plan:
+    """Remove an expired busy annotation. A running move or restore keeps renewing it."""
+    until = _busy_until(volume)
     if now < until:
         return Plan(wake_at=until)
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key != BUSY}
     return Plan((Update(with_metadata(volume, annotations=annotations)),))
 
 
-def _until(volume: PersistentVolume) -> datetime:
-    """Return the time in the annotation; one that cannot be read has passed."""
+def _busy_until(volume: PersistentVolume) -> datetime:
+    """Return the expiry time in the busy annotation. An invalid time counts as expired."""
     text = volume.metadata.annotations[BUSY].partition(" ")[0]
     try:
         return datetime.fromisoformat(text).astimezone(UTC)
@@ -97,50 +97,55 @@ def _until(volume: PersistentVolume) -> datetime:
         return datetime.min.replace(tzinfo=UTC)
 
 
-def _volume(view: View, volume: PersistentVolume, now: datetime) -> Plan:
+def _reconcile_volume(view: View, volume: PersistentVolume, now: datetime) -> Plan:
     reference = volume.spec.claim_ref
     claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
     if reference is not None and reference.uid and (claim is None or claim.metadata.uid != reference.uid):
-        return _released(view, volume, now)
-    has = claim is not None and reference is not None and bool(reference.uid)
+        return _reclaim(view, volume, now)
+    is_bound = claim is not None and reference is not None and bool(reference.uid)
     if volume.metadata.deletion_timestamp is not None:
-        return NOTHING if has else _going(view, volume)
-    return _phase(volume, "Bound" if has else "Available", now)
+        return NOTHING if is_bound else _finalize(view, volume)
+    return _set_phase(volume, "Bound" if is_bound else "Available", now)
 
 
-def _released(view: View, volume: PersistentVolume, now: datetime) -> Plan:
+def _reclaim(view: View, volume: PersistentVolume, now: datetime) -> Plan:
     if volume.metadata.deletion_timestamp is not None:
-        return _going(view, volume)
+        return _finalize(view, volume)
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
-        return _phase(volume, "Released", now)
+        return _set_phase(volume, "Released", now)
     if not storage.is_ours(volume):
-        if storage.PROVISIONED_BY in volume.metadata.annotations:  # its provisioner deletes it when it sees this phase
-            return _phase(volume, "Released", now)
-        reason = "nobody here can delete it: remove the data and the volume by hand, or set the policy to Retain"
-        plan = _phase(volume, "Failed", now, reason)
-        notes = (PlannedEvent(volume, "Warning", "VolumeFailedDelete", reason),) if plan.writes else ()
-        return msgspec.structs.replace(plan, events=notes)
+        if storage.PROVISIONED_BY in volume.metadata.annotations:  # its provisioner deletes it once it is Released
+            return _set_phase(volume, "Released", now)
+        reason = (
+            "no provisioner can delete this volume: delete the data and the volume manually, or set the reclaim "
+            "policy to Retain"
+        )
+        plan = _set_phase(volume, "Failed", now, reason)
+        events = (PlannedEvent(volume, "Warning", "VolumeFailedDelete", reason),) if plan.writes else ()
+        return msgspec.structs.replace(plan, events=events)
     return Plan((Remove(volume),))
 
 
-def _going(view: View, volume: PersistentVolume) -> Plan:
-    """Plan the end of a volume that no claim has any more.
+def _finalize(view: View, volume: PersistentVolume) -> Plan:
+    """Remove the finalizers of a deleted volume that is no longer bound.
 
-    Its folder goes first, unless it is to be kept or its node no longer exists.
+    The node finalizer stays until the node deletes the directory, unless the policy is Retain or the node is gone.
     """
     freed = without_finalizer(volume, storage.PROTECTION)
-    notes: tuple[PlannedEvent, ...] = ()
+    events: tuple[PlannedEvent, ...] = ()
     if NODE_FINALIZER in volume.metadata.finalizers:
         if volume.spec.persistent_volume_reclaim_policy == "Retain":
             freed = without_finalizer(freed, NODE_FINALIZER)
         elif node_holding(volume, view.list(Node)) is None:
             freed = without_finalizer(freed, NODE_FINALIZER)
-            message = f"node {storage.node_of(volume)} is no longer in the cluster; its folder was not removed"
-            notes = (PlannedEvent(volume, "Warning", "VolumeFailedDelete", message),)
-    return Plan((Update(freed),), notes) if freed != volume else NOTHING
+            message = (
+                f"node {storage.node_of(volume)} is no longer in the cluster, so the volume's directory was not deleted"
+            )
+            events = (PlannedEvent(volume, "Warning", "VolumeFailedDelete", message),)
+    return Plan((Update(freed),), events) if freed != volume else NOTHING
 
 
-def _phase(volume: PersistentVolume, phase: str, now: datetime, message: str | None = None) -> Plan:
+def _set_phase(volume: PersistentVolume, phase: str, now: datetime, message: str | None = None) -> Plan:
     if volume.status.phase == phase:
         return NOTHING
     status = PersistentVolumeStatus(phase=phase, message=message, last_phase_transition_time=to_seconds(now))

@@ -1,8 +1,8 @@
 """Find, adopt and create the pods of a workload. Pure.
 
-A pod belongs to the workload that owns it, as long as the selector matches: one that matches and that nobody controls
-is adopted, one whose labels no longer match is released. New pods are made from the template under generated names;
-StatefulSets, whose pods are numbered, name theirs themselves.
+A pod belongs to its owning workload while the selector matches it. A matching pod without a controller is adopted, and
+a pod whose labels no longer match is released. New pods are built from the template with generated names, except for
+StatefulSets, which name pods by ordinal.
 
 Source: Kubernetes, "Garbage Collection" (controller reference) and "ReplicaSet" (acquiring pods).
 """
@@ -23,15 +23,15 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent, Update, Write
 from orchestr8.store.view import Change, View
 
-_NOTES_AT_ONCE = 5  # more pods than this share one event
-_WAITING_AT_MOST = 1_000
-_GENERATED_BASE_CHARS = 58  # a generated name stays a DNS label: 63 with its suffix
+_POD_EVENTS_MAX = 5  # larger batches of pods share one event
+_PENDING_PODS_MAX = 1_000
+_GENERATED_BASE_CHARS = 58  # with its suffix, a generated name fits the 63 characters of a DNS label
 
 
 def affected(change: Change, kind: str, may_adopt: Callable[[Object], Iterable[Key]]) -> Iterator[Key]:
-    """Yield the workloads of ``kind`` that a change concerns.
+    """Yield the workloads of ``kind`` that a change affects.
 
-    These are its own key; for what is owned, the owner; for what nobody controls, those that ``may_adopt`` it.
+    These are the changed workload itself, the owner of a changed object, or the workloads that ``may_adopt`` an orphan.
     """
     if change.key.kind == kind:
         yield change.key
@@ -54,9 +54,9 @@ def owned(view: View, workload: Object) -> list[Pod]:
 def claim(
     view: View, workload: Object, selector: selectors.Selector, fits: Callable[[Pod], bool] = lambda pod: True
 ) -> tuple[list[Write], list[Pod]]:
-    """Return the adoptions and releases, and the pods that are the workload's after them.
+    """Return the writes that adopt and release pods, and the workload's resulting pods.
 
-    ``fits``: decides what it may adopt.
+    ``fits`` restricts which pods can be adopted.
     """
     writes: list[Write] = []
     pods: list[Pod] = []
@@ -77,15 +77,15 @@ def claim(
 
 
 def creatable_pods(pods: Iterable[Pod]) -> int:
-    """Return how many more pods a workload may create now; the rest follows when these have found nodes.
+    """Return how many more pods a workload can create before its pending pods must be scheduled.
 
-    More pending pods would help nobody, and a mistyped number of replicas would fill the store.
+    The limit keeps a mistyped replica count from filling the store with unschedulable pods.
     """
-    return max(0, _WAITING_AT_MOST - sum(not pod.spec.node_name for pod in pods))
+    return max(0, _PENDING_PODS_MAX - sum(not pod.spec.node_name for pod in pods))
 
 
 def pod_from_template(owner: Object, template: PodTemplateSpec) -> Pod:
-    """Return a pod without a name: the pods of one template share everything else."""
+    """Return an unnamed pod. Pods from one template differ only by name."""
     metadata = ObjectMeta(
         generate_name=f"{owner.metadata.name}-",
         namespace=owner.metadata.namespace,
@@ -104,6 +104,6 @@ def with_generated_name(pod: Pod, names: NameGenerator) -> Pod:
 
 def pod_events(owner: Any, pods: Sequence[Pod], reason: str, verb: str) -> tuple[PlannedEvent, ...]:
     """Return events such as "Created pod: web-x2b7k"."""
-    if len(pods) > _NOTES_AT_ONCE:
+    if len(pods) > _POD_EVENTS_MAX:
         return (PlannedEvent(owner, "Normal", reason, f"{verb} {len(pods)} pods"),)
     return tuple(PlannedEvent(owner, "Normal", reason, f"{verb} pod: {pod.metadata.name}") for pod in pods)

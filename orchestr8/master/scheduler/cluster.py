@@ -1,10 +1,9 @@
-"""Keep the scheduler's view of the cluster, updated change by change instead of rebuilt.
+"""The scheduler's cache of the cluster, updated incrementally.
 
-It holds the facts about every node, what the pods on each node take, and every pod that waits. It also caches what
-static filters and scores say per (requirements, node): a cached answer is good as long as the node's ``NodeInfo`` is
-the same object.
+It holds every node's ``NodeInfo`` and allocation, and every pod. It also caches the results of static filters and
+scores per (requirements, node). A cached result is valid while the node's ``NodeInfo`` is the same object.
 
-Changes must arrive in order of revision, beginning after the view that the cache was built from.
+Changes must be applied in revision order, starting after the view that the cache was built from.
 """
 
 from __future__ import annotations
@@ -42,20 +41,20 @@ from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change, View
 
-# Static answers kept at most; above, those of the needs that were not asked about for longest are forgotten.
+# Maximum number of cached static scores. Beyond it, the least recently used requirements are evicted.
 STATIC_SCORES_CACHED = 200_000
 UNFIT = -1
 
 
 class StaticScores:
-    """Caches the static score of every node for one ``NodeRequirements``, or UNFIT where a filter refuses the node.
+    """Cache of every node's static score for one ``NodeRequirements``, or UNFIT if a filter rejects the node.
 
-    Scores are kept from the second search on: most requirements of one-off pods are never asked about again.
+    Caching starts with the second search, because the requirements of most one-off pods are never seen again.
     """
 
     def __init__(self, requirements: NodeRequirements) -> None:
         self.searches = 0
-        self._before: dict[str, tuple[NodeInfo, int]] = {}
+        self._cached: dict[str, tuple[NodeInfo, int]] = {}
         self._requirements = requirements
         filters = [each for each in STATIC_FILTERS if each.relevant(requirements)]
         self._filters = tuple(each.passes for each in filters)
@@ -69,18 +68,18 @@ class StaticScores:
 
     def score_of(self, node: NodeInfo) -> int:
         """Return the node's static score, or UNFIT."""
-        cached = self._before.get(node.name)
+        cached = self._cached.get(node.name)
         if cached is not None and cached[0] is node:
             return cached[1]
-        score = self._ask(node)
+        score = self._compute_score(node)
         if self.searches > 1:
-            self._before[node.name] = (node, score)
+            self._cached[node.name] = (node, score)
         return score
 
     def discard(self, name: str) -> None:
-        self._before.pop(name, None)
+        self._cached.pop(name, None)
 
-    def _ask(self, node: NodeInfo) -> int:
+    def _compute_score(self, node: NodeInfo) -> int:
         requirements, plain = self._requirements, node.is_unrestricted
         for passes in self._plain_filters if plain else self._filters:
             if not passes(requirements, node):
@@ -92,24 +91,24 @@ class StaticScores:
 
 
 class SchedulerCache:
-    """Holds nodes, pods and their allocations, and follows the changes of the store."""
+    """Nodes, pods and their allocations, kept up to date from the store's changes."""
 
     def __init__(self, revision: int = 0) -> None:
         self.revision = revision
         self.pods: dict[tuple[str, str], PodInfo] = {}
-        self.nominated_pods: dict[tuple[str, str], PodInfo] = {}  # the waiting pods for which a node makes room
+        self.nominated_pods: dict[tuple[str, str], PodInfo] = {}  # pending pods with a nominated node
         self.affinity = AffinityIndex(self.pods)
         self._families = PodFamilies()
         self._nodes: dict[str, NodeInfo] = {}
         self._usage: dict[str, NodeAllocation] = {}
-        self._in_order: list[NodeInfo] | None = None
-        self._answers: dict[NodeRequirements, StaticScores] = {}
+        self._sorted_nodes: list[NodeInfo] | None = None
+        self._static_scores: dict[NodeRequirements, StaticScores] = {}
         self._volumes = VolumeIndex()
-        self._volume_limits: dict[str, dict[str, int | None]] = {}  # of the nodes that have CSI drivers
+        self._volume_limits: dict[str, dict[str, int | None]] = {}  # only nodes with CSI drivers
         self._devices = DeviceIndex()
-        self._device_nodes: dict[str, Node] = {}  # those with devices of their own
-        self._device_pods: dict[tuple[str, str], Pod] = {}  # those with ResourceClaims and without a node
-        self._reread: dict[tuple[str, str], None] = {}
+        self._device_nodes: dict[str, Node] = {}  # nodes with their own devices
+        self._device_pods: dict[tuple[str, str], Pod] = {}  # unscheduled pods with ResourceClaims
+        self._changed_pods: dict[tuple[str, str], None] = {}
 
     @classmethod
     def from_view(cls, view: View) -> SchedulerCache:
@@ -119,10 +118,10 @@ class SchedulerCache:
         return cluster
 
     def nodes(self) -> list[NodeInfo]:
-        """Return all nodes by name. The list is shared: do not change it."""
-        if self._in_order is None:
-            self._in_order = [self._nodes[name] for name in sorted(self._nodes)]
-        return self._in_order
+        """Return all nodes, sorted by name. The list is shared and must not be modified."""
+        if self._sorted_nodes is None:
+            self._sorted_nodes = [self._nodes[name] for name in sorted(self._nodes)]
+        return self._sorted_nodes
 
     def node(self, name: str) -> NodeInfo | None:
         return self._nodes.get(name)
@@ -134,13 +133,13 @@ class SchedulerCache:
         return (pod for pod in self.pods.values() if pod.is_pending)
 
     def apply(self, change: Change) -> ClusterEvent:
-        """Apply one change of the store; return what it may mean for unschedulable pods."""
+        """Apply one change from the store, and return the events that may make pods schedulable."""
         self.revision = change.revision
         key = change.key
         after = change.after.obj if change.after is not None else None
         if isinstance(after, Pod):
             before = change.before.obj if change.before is not None else None
-            return self.put_pod(after, same_family=isinstance(before, Pod) and _asks_the_same(before, after))
+            return self.put_pod(after, same_family=isinstance(before, Pod) and _has_same_requirements(before, after))
         if isinstance(after, Node):
             return self.put_node(after)
         if key.kind in STORAGE_KINDS:
@@ -156,7 +155,7 @@ class SchedulerCache:
         return self.remove_node(key.name) if key.kind == "Node" else ClusterEvent.NONE
 
     def put(self, obj: Object) -> None:
-        """Add a Pod, a Node, a Namespace or an object of volumes or devices; other kinds do not matter here."""
+        """Add a Pod, Node, Namespace, or a storage or device object. Other kinds are ignored."""
         if isinstance(obj, Pod):
             self.put_pod(obj)
         elif isinstance(obj, Node):
@@ -171,8 +170,8 @@ class SchedulerCache:
             self._put_devices(Key(obj.kind, obj.metadata.namespace, obj.metadata.name), obj)
 
     def take_changed_pods(self) -> list[PodInfo]:
-        """Return the pods whose requirements changed with another object since this was last called."""
-        keys, self._reread = self._reread, {}
+        """Return the pods whose requirements changed because of another object since the last call."""
+        keys, self._changed_pods = self._changed_pods, {}
         return [self.pods[key] for key in keys if key in self.pods]
 
     def put_pod(self, pod: Pod, *, same_family: bool = False) -> ClusterEvent:
@@ -184,19 +183,19 @@ class SchedulerCache:
         elif self._device_pods:
             self._device_pods.pop(key, None)
         new = self._read(pod, before if same_family else None)
-        events = self._release(before, unless_by=new)
-        self._keep(new)
+        events = self._release(before, replacement=new)
+        self._store_pod(new)
         if new.occupies_node:
             self._usage[new.node_name] = self.allocation(new.node_name).plus(new.family)
-        self._read_again(rivals)
-        return events | self._follow_neighbour(before, new)
+        self._refresh_pods(rivals)
+        return events | self._update_affinity_index(before, new)
 
     def remove_pod(self, namespace: str, name: str) -> ClusterEvent:
         before = self.pods.pop((namespace, name), None)
-        events = self._release(before) | self._follow_neighbour(before, None)
+        events = self._release(before) | self._update_affinity_index(before, None)
         self.nominated_pods.pop((namespace, name), None)
         self._device_pods.pop((namespace, name), None)
-        self._read_again(self._volumes.remove_pod(namespace, name))
+        self._refresh_pods(self._volumes.remove_pod(namespace, name))
         return events
 
     def put_node(self, node: Node) -> ClusterEvent:
@@ -210,38 +209,38 @@ class SchedulerCache:
         else:
             self._device_nodes.pop(new.name, None)
         old = self._nodes.get(new.name)
-        if old is not None and _same(old, new):
+        if old is not None and _is_same_node_info(old, new):
             return ClusterEvent.NONE
         self._nodes[new.name] = new
-        self._in_order = None
-        return ClusterEvent.NODE_ADDED if old is None else _may_help(old, new)
+        self._sorted_nodes = None
+        return ClusterEvent.NODE_ADDED if old is None else _node_change_events(old, new)
 
     def remove_node(self, name: str) -> ClusterEvent:
         self._nodes.pop(name, None)
         self._device_nodes.pop(name, None)
-        self._in_order = None
-        for answers in self._answers.values():
-            answers.discard(name)
+        self._sorted_nodes = None
+        for cached_scores in self._static_scores.values():
+            cached_scores.discard(name)
         return ClusterEvent.NONE
 
     def static_scores(self, requirements: NodeRequirements) -> StaticScores:
         """Return the cached scores for ``requirements``, and count one more search."""
-        answers = self._answers.pop(requirements, None)
-        if answers is None:
+        cached_scores = self._static_scores.pop(requirements, None)
+        if cached_scores is None:
             limit = STATIC_SCORES_CACHED // max(1, len(self._nodes))
-            while len(self._answers) >= max(1, limit):
-                del self._answers[next(iter(self._answers))]
-            answers = StaticScores(requirements)
-        self._answers[requirements] = answers  # newest last
-        answers.searches += 1
-        return answers
+            while len(self._static_scores) >= max(1, limit):
+                del self._static_scores[next(iter(self._static_scores))]
+            cached_scores = StaticScores(requirements)
+        self._static_scores[requirements] = cached_scores  # most recently used last
+        cached_scores.searches += 1
+        return cached_scores
 
     def affinity_evaluator(
         self, pod: PodInfo, constraints: EffectiveConstraints | None = None
     ) -> AffinityEvaluator | None:
-        """Return an evaluator of what other pods mean for where ``pod`` may go, or None when they mean nothing.
+        """Return an evaluator for the inter-pod constraints on ``pod``, or None if there are none.
 
-        ``effective_constraints``: the pod's effective constraints, if the caller knows them already.
+        ``constraints``: the pod's effective constraints, if the caller already has them.
         """
         constraints = constraints or self.affinity.effective_constraints(pod)
         return (
@@ -250,10 +249,10 @@ class SchedulerCache:
             else None
         )
 
-    def _follow_neighbour(self, old: PodInfo | None, new: PodInfo | None) -> ClusterEvent:
+    def _update_affinity_index(self, old: PodInfo | None, new: PodInfo | None) -> ClusterEvent:
         if not self.affinity.has_constraints and (new is None or new.constraints is NO_CONSTRAINTS):
-            return ClusterEvent.NONE  # what ``old`` had asked would matter
-        if old is not None and new is not None and _as_neighbour(old) == _as_neighbour(new):
+            return ClusterEvent.NONE  # any constraint of ``old`` would be in the index
+        if old is not None and new is not None and _affinity_fields(old) == _affinity_fields(new):
             return ClusterEvent.NONE
         if old is not None:
             self.affinity.add(old, -1)
@@ -269,14 +268,14 @@ class SchedulerCache:
     def _put_storage(self, key: Key, obj: Object | None) -> ClusterEvent:
         events = ClusterEvent.VOLUMES
         pods, nodes = self._volumes.apply(key, obj)
-        for name, facts in list(self._nodes.items()) if nodes else ():
-            free_bytes = facts.disk_bytes - self._volumes.promised_bytes(name, facts.hostname)
-            if free_bytes > facts.free_volume_bytes:
+        for name, info in list(self._nodes.items()) if nodes else ():
+            free_bytes = info.disk_bytes - self._volumes.promised_bytes(name, info.hostname)
+            if free_bytes > info.free_volume_bytes:
                 events |= ClusterEvent.NODE_CAPACITY
-            if free_bytes != facts.free_volume_bytes:
-                self._nodes[name] = msgspec.structs.replace(facts, free_volume_bytes=free_bytes)
-                self._in_order = None
-        self._read_again(pods)
+            if free_bytes != info.free_volume_bytes:
+                self._nodes[name] = msgspec.structs.replace(info, free_volume_bytes=free_bytes)
+                self._sorted_nodes = None
+        self._refresh_pods(pods)
         return events
 
     def _put_csi_node(self, name: str, csi_node: Object | None) -> ClusterEvent:
@@ -288,40 +287,40 @@ class SchedulerCache:
         if node is None or node.volume_limits == limits:
             return ClusterEvent.NONE
         self._nodes[name] = msgspec.structs.replace(node, volume_limits=limits)
-        self._in_order = None
+        self._sorted_nodes = None
         return ClusterEvent.VOLUMES
 
     def _put_devices(self, key: Key, obj: Object | None) -> ClusterEvent:
         events = ClusterEvent.NONE
         for name in self._devices.apply(key, obj) & self._device_nodes.keys():
             events |= self.put_node(self._device_nodes[name])
-        self._read_again(self._device_pods.values())
+        self._refresh_pods(self._device_pods.values())
         return events
 
     def _read(self, pod: Pod, before: PodInfo | None) -> PodInfo:
         devices = PodDevices(self._devices, pod) if pod.spec.resource_claims and not pod.spec.node_name else None
         return self._families.read(pod, before, self._volumes.requirements(pod), devices)
 
-    def _read_again(self, pods: Iterable[Pod]) -> None:
+    def _refresh_pods(self, pods: Iterable[Pod]) -> None:
         for pod in pods:
             key = (pod.metadata.namespace, pod.metadata.name)
             before, new = self.pods.get(key), self._read(pod, None)
             if before is None or before.family is new.family:
                 continue
-            self._release(before, unless_by=new)
-            self._keep(new)
+            self._release(before, replacement=new)
+            self._store_pod(new)
             if new.occupies_node:
                 self._usage[new.node_name] = self.allocation(new.node_name).plus(new.family)
-            self._reread[key] = None
+            self._changed_pods[key] = None
 
-    def _keep(self, pod: PodInfo) -> None:
+    def _store_pod(self, pod: PodInfo) -> None:
         self.pods[pod.key] = pod
         if pod.is_pending and pod.nominated_node:
             self.nominated_pods[pod.key] = pod
         else:
             self.nominated_pods.pop(pod.key, None)
 
-    def _release(self, pod: PodInfo | None, unless_by: PodInfo | None = None) -> ClusterEvent:
+    def _release(self, pod: PodInfo | None, replacement: PodInfo | None = None) -> ClusterEvent:
         if pod is None or not pod.occupies_node:
             return ClusterEvent.NONE
         usage = self.allocation(pod.node_name).minus(pod.family)
@@ -329,17 +328,17 @@ class SchedulerCache:
             self._usage.pop(pod.node_name, None)
         else:
             self._usage[pod.node_name] = usage
-        still_there = unless_by is not None and unless_by.occupies_node and unless_by.family is pod.family
+        still_there = replacement is not None and replacement.occupies_node and replacement.family is pod.family
         return ClusterEvent.NONE if still_there else ClusterEvent.POD_REMOVED
 
 
 def in_dependency_order(view: View) -> list[StoredObject]:
-    """Return what the cache is built from: volumes and devices before their nodes and the pods that use them."""
+    """Return the objects to build the cache from: volumes and devices first, then nodes, then pods."""
     kinds = (*STORAGE_KINDS, *DEVICE_KINDS, "CSINode", "Namespace", "Node", "Pod")
     return [stored for kind in kinds for stored in view.stored_list(kind)]
 
 
-def _asks_the_same(before: Pod, after: Pod) -> bool:
+def _has_same_requirements(before: Pod, after: Pod) -> bool:
     return (
         before.spec == after.spec
         and before.metadata.owner_references == after.metadata.owner_references
@@ -348,15 +347,15 @@ def _asks_the_same(before: Pod, after: Pod) -> bool:
     )
 
 
-def _as_neighbour(pod: PodInfo) -> tuple[object, ...]:
+def _affinity_fields(pod: PodInfo) -> tuple[object, ...]:
     return (pod.node_name, pod.occupies_node, pod.is_pending, pod.is_terminating, pod.labels, pod.constraints)
 
 
-def _same(old: NodeInfo, new: NodeInfo) -> bool:
+def _is_same_node_info(old: NodeInfo, new: NodeInfo) -> bool:
     return all(getattr(old, field) == getattr(new, field) for field in NodeInfo.__struct_fields__)
 
 
-def _may_help(old: NodeInfo, new: NodeInfo) -> ClusterEvent:
+def _node_change_events(old: NodeInfo, new: NodeInfo) -> ClusterEvent:
     events = ClusterEvent.NONE
     if new.ready and not old.ready:
         events |= ClusterEvent.NODE_READY

@@ -1,4 +1,4 @@
-"""Decide what the objects of CSI drivers allow: where a driver is, how many volumes it takes, where it has room. Pure.
+"""Scheduling constraints from CSI objects: installed drivers, volume limits and storage capacity. Pure.
 
 Source: Kubernetes, "Node-specific Volume Limits" and "Storage Capacity".
 """
@@ -19,7 +19,7 @@ CSI_KINDS = ("CSIDriver", "CSIStorageCapacity")
 
 
 class CsiIndex:
-    """Knows the drivers and the room that they have published."""
+    """Index of the CSI drivers and their published storage capacity."""
 
     def __init__(self) -> None:
         self._objects: dict[str, dict[tuple[str, str], Object]] = {kind: {} for kind in CSI_KINDS}
@@ -35,10 +35,10 @@ class CsiIndex:
         driver = self._objects["CSIDriver"].get(("", driver_name))
         return isinstance(driver, CSIDriver) and bool(driver.spec.prevent_pod_scheduling_if_missing)
 
-    def nodes_with_room(
+    def nodes_with_capacity(
         self, storage_class: StorageClass | None, size_bytes: int
     ) -> tuple[selectors.Selector, ...] | None:
-        """Return selectors of the nodes for which such a volume can be made; None if the driver does not tell."""
+        """Return selectors for the nodes with capacity for such a volume, or None if the driver publishes none."""
         if storage_class is None:
             return None
         driver = self._objects["CSIDriver"].get(("", storage_class.provisioner))
@@ -55,15 +55,15 @@ class CsiIndex:
 
 
 def volume_limits(csi_node: Object | None) -> dict[str, int | None]:
-    """Return how many volumes each driver of a node takes; None for any number."""
+    """Return the volume limit of each driver on a node. None means unlimited."""
     drivers = csi_node.spec.drivers if isinstance(csi_node, CSINode) else ()
     return {each.name: each.allocatable.count if each.allocatable is not None else None for each in drivers}
 
 
 class NodeVolumeLimitsFilter:
-    """Requires that the node's drivers take the pod's volumes beside the others there. One that pods share counts once.
+    """Filter that enforces the volume limits of the node's CSI drivers. A shared volume counts once.
 
-    A node that lacks a driver has no limit for it, unless the driver asks to be waited for.
+    A node without a driver has no limit for it, unless the driver sets preventPodSchedulingIfMissing.
     """
 
     retry_events = ClusterEvent.VOLUMES | ClusterEvent.POD_REMOVED
@@ -72,22 +72,22 @@ class NodeVolumeLimitsFilter:
         return bool(family.requirements.volumes.csi_volumes)
 
     def passes(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> bool:
-        return not any(_refusals(family, node, usage))
+        return not any(_failures(family, node, usage))
 
     def inspect(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[FilterResult, ...]:
-        return (next(_refusals(family, node, usage), FilterResult("csi", True)),)
+        return (next(_failures(family, node, usage), FilterResult("csi", True)),)
 
 
-def _refusals(family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> Iterator[FilterResult]:
+def _failures(family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> Iterator[FilterResult]:
     volumes = family.requirements.volumes
     for driver in volumes.required_drivers:
         if driver not in node.volume_limits:
             summary = f"{driver} CSI driver is not installed on the node"
             yield FilterResult("csi", False, f"no {driver}", summary, f"{node.name} had the driver {driver}")
-    there = set(usage.csi_volumes)
-    for driver in sorted({driver for driver, _ in set(volumes.csi_volumes) - there}):
+    attached = set(usage.csi_volumes)
+    for driver in sorted({driver for driver, _ in set(volumes.csi_volumes) - attached}):
         limit = node.volume_limits.get(driver)
-        count = sum(each == driver for each, _ in there.union(volumes.csi_volumes))
+        count = sum(each == driver for each, _ in attached.union(volumes.csi_volumes))
         if limit is not None and count > limit:
-            remedy = f"a volume of {driver} left {node.name}"
+            remedy = f"{node.name} had fewer volumes of {driver}"
             yield FilterResult("csi", False, f"{count}/{limit} volumes", "node(s) exceed max volume count", remedy)

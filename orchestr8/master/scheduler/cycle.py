@@ -1,22 +1,22 @@
 """Place pending pods in one scheduling round: ``schedule(pending, cluster) -> SchedulingPlan``. Pure.
 
-Pods are placed one by one in order of priority and age, each on the node with the highest score among those that pass
-every filter. The cluster is not changed.
+Pods are placed one at a time by priority and age, each on the highest-scoring node that passes every filter. The cache
+is not modified.
 
-Two things make a round fast. A pod family rates all nodes once, into one heap per zone; after that it rates again only
-the nodes on which this round has placed something. And within a round free capacity only shrinks, so a family that fits
-nowhere is not tried again until the next round. Above ``SAMPLE_ABOVE_NODES`` nodes, families of few pods stop after
-some hundred nodes that pass and begin where the last search stopped; ``cursor`` carries that position from round to
-round.
+Two optimizations keep a round fast. First, a pod family scores all nodes once, into one heap per zone, and afterwards
+rescores only the nodes on which this round has placed a pod. Second, free capacity only shrinks within a round, so a
+family that fits nowhere is not retried until the next round. Above ``SAMPLE_ABOVE_NODES`` nodes, a small family stops
+searching after enough feasible nodes, and the next search continues from there. ``cursor`` carries that position
+between rounds.
 
-Pods that other pods matter to (affinity/) have a heap per topology domain instead of per zone, and the domains are
-rated each time the best nodes of all heaps are compared. A pod that may only go where another pod of this round went is
-tried again in the next round.
+Pods with inter-pod constraints (affinity/) use one heap per topology domain instead of per zone, and the domains are
+scored whenever the heaps' best nodes are compared. A pod that depends on a pod placed later in the same round is
+retried in the next round.
 
-A pod that fits nowhere may preempt pods of lower priority (preemption.py). The node nominated for it counts as having
-it from then on, so that no less important pod takes what becomes free.
+A pod that fits nowhere may preempt lower-priority pods (preemption.py). Its requests then count against the nominated
+node, so that a lower-priority pod cannot take the freed capacity.
 
-Source: kube-scheduler's semantics (priority queue, percentageOfNodesToScore); the heaps are ours.
+Source: kube-scheduler's semantics (priority queue, percentageOfNodesToScore). The heaps are specific to orchestr8.
 """
 
 from __future__ import annotations
@@ -40,18 +40,18 @@ from orchestr8.master.scheduler.preemption import Nomination, Preemption
 from orchestr8.master.scheduler.scores import DYNAMIC_SCORES, ZONE_WEIGHT, zone_rating
 
 SAMPLE_ABOVE_NODES = 500
-SAMPLE_PODS_MAX = 20  # a family with more pods in the round is worth looking at every node
+SAMPLE_PODS_MAX = 20  # a family with more pods in the round searches every node
 _SAMPLE_NODES_MIN = 100
 
-_Kind = PodFamily | tuple[PodFamily, EffectiveConstraints]  # pods that one search can serve
-_Cell = str | tuple[str | None, ...]
+_SearchKey = PodFamily | tuple[PodFamily, EffectiveConstraints]  # pods that can share one search
+_HeapKey = str | tuple[str | None, ...]
 
 
 class Placement(msgspec.Struct, frozen=True):
-    """Assigns a pod to a node.
+    """The assignment of a pod to a node.
 
-    ``score``: the node's own, in the units of scores.py, without zones and other domains. ``devices``: the writes for
-    its ResourceClaims.
+    ``score``: the node's score in the units of scores.py, excluding zone and domain scores. ``devices``: the writes for
+    the pod's ResourceClaims.
     """
 
     pod: PodInfo
@@ -61,10 +61,10 @@ class Placement(msgspec.Struct, frozen=True):
 
 
 class SchedulingPlan(msgspec.Struct, frozen=True):
-    """Holds the result of one round.
+    """The result of one round.
 
-    ``unschedulable``: why each pod that is left fits nowhere; pods of one family share theirs. ``nominations``: the
-    nodes on which pods of lower priority make room.
+    ``unschedulable``: each remaining pod with its failure, which pods of one family share. ``nominations``: the nodes
+    on which lower-priority pods are preempted.
     """
 
     placements: tuple[Placement, ...]
@@ -79,19 +79,19 @@ def schedule(
     cursor: int = 0,
     protection: Callable[[], EvictionAllowance] = EvictionAllowance,
 ) -> SchedulingPlan:
-    """Place the pods that can be placed.
+    """Place as many pods as possible.
 
-    ``pending``: in any order, without pods that have scheduling gates; only the last in scheduling order may have
-    ResourceClaims. ``protection``: returns what disruption budgets allow; called only when a pod may preempt others.
+    ``pending`` can be in any order and must exclude gated pods. Only the last pod in scheduling order may have
+    ResourceClaims. ``protection`` returns the disruption budgets' allowance, and is called only for preemption.
     """
     state = _Round(cluster, cursor)
     preemption = Preemption(cluster, state.nodes, state.usage, protection, state.evaluator)
     nominations: list[Nomination] = []
     tried = {pod.key for pod in pending} if cluster.nominated_pods else set()
     held = {key: pod for key, pod in cluster.nominated_pods.items() if key not in tried}
-    pods_of = Counter(pod.family for pod in pending)
-    searches: dict[_Kind, _Search] = {}
-    refusals: dict[_Kind, FitFailure] = {}
+    family_sizes = Counter(pod.family for pod in pending)
+    searches: dict[_SearchKey, _Search] = {}
+    failures: dict[_SearchKey, FitFailure] = {}
     bindings: list[Placement] = []
     explanations: list[tuple[PodInfo, FitFailure]] = []
     for pod in in_scheduling_order([*pending, *held.values()]):
@@ -100,13 +100,13 @@ def schedule(
             state.hold(pod, pod.nominated_node)
             continue
         constraints = state.constraints(pod)
-        kind: _Kind = family if constraints is None else (family, constraints)
-        refusal = refusals.get(kind)
-        if refusal is None:
-            search = searches.get(kind)
+        search_key: _SearchKey = family if constraints is None else (family, constraints)
+        failure = failures.get(search_key)
+        if failure is None:
+            search = searches.get(search_key)
             if search is None:
                 evaluator = state.evaluator(pod, constraints) if constraints is not None else None
-                searches[kind] = search = _Search(family, state, pods_of[family], evaluator)
+                searches[search_key] = search = _Search(family, state, family_sizes[family], evaluator)
             best = search.best()
             if best is not None:
                 score, index = best
@@ -115,9 +115,9 @@ def schedule(
                 bindings.append(Placement(pod, node.name, score, devices))
                 state.place(pod, index)
                 continue
-            del searches[kind]
-            refusals[kind] = refusal = describe_failure(family, state.nodes, state.usage, search.evaluator)
-        explanations.append((pod, refusal))
+            del searches[search_key]
+            failures[search_key] = failure = describe_failure(family, state.nodes, state.usage, search.evaluator)
+        explanations.append((pod, failure))
         nomination = preemption.nominate(pod, constraints)
         if nomination is not None:
             nominations.append(nomination)
@@ -128,7 +128,7 @@ def schedule(
 def in_scheduling_order(pending: Sequence[PodInfo]) -> list[PodInfo]:
     """Sort pods by priority and age.
 
-    Pods of the same priority and second go family by family, which makes a round cheap.
+    Pods with the same priority and creation second are grouped by family, which makes a round cheaper.
     """
     ordered = sorted(pending, key=lambda pod: pod.order)
     rank: dict[tuple[int, int, PodFamily], int] = {}
@@ -136,16 +136,18 @@ def in_scheduling_order(pending: Sequence[PodInfo]) -> list[PodInfo]:
 
 
 class _Round:
-    """Tracks how allocations grow with this round's placements, and which nodes were touched, in order."""
+    """The state of one round: node allocations including its placements, and the placements in order."""
 
     def __init__(self, cluster: SchedulerCache, cursor: int) -> None:
         self.cluster = cluster
         self.nodes: list[NodeInfo] = cluster.nodes()
         self.usage: list[NodeAllocation] = [cluster.allocation(node.name) for node in self.nodes]
-        self.touched: list[tuple[int, str, PodInfo]] = []  # (node index, owner of the pod placed there, that pod)
-        self._stances: dict[tuple[str, frozenset[tuple[str, str]], PodConstraints], EffectiveConstraints | None] = {}
+        self.touched: list[tuple[int, str, PodInfo]] = []  # (node index, pod's owner, pod)
+        self._constraints_cache: dict[
+            tuple[str, frozenset[tuple[str, str]], PodConstraints], EffectiveConstraints | None
+        ] = {}
         self._placements = PlacedPods()
-        self._noted = 0  # how many of ``touched`` are in there: none where nobody asks
+        self._indexed = 0  # entries of ``touched`` copied to ``_placements``, which is filled lazily
         self.cursor = cursor
         self.zoned = len({node.zone for node in self.nodes}) > 1
 
@@ -154,22 +156,22 @@ class _Round:
         if pod.constraints is NO_CONSTRAINTS and not index.has_constraints:
             return None
         key = (pod.namespace, frozenset(pod.labels.items()), pod.constraints)
-        if key not in self._stances:
-            self._stances[key] = index.effective_constraints(pod)
-        return self._stances[key]
+        if key not in self._constraints_cache:
+            self._constraints_cache[key] = index.effective_constraints(pod)
+        return self._constraints_cache[key]
 
     def evaluator(self, pod: PodInfo, constraints: EffectiveConstraints) -> AffinityEvaluator | None:
-        """Return an evaluator that knows all placements of this round so far."""
+        """Return an evaluator that includes this round's placements so far."""
         evaluator = self.cluster.affinity_evaluator(pod, constraints)
         if evaluator is not None:
-            for index, _, placed in self.touched[self._noted :]:
+            for index, _, placed in self.touched[self._indexed :]:
                 self._placements.add(placed, self.nodes[index])
-            self._noted = len(self.touched)
+            self._indexed = len(self.touched)
             evaluator.add_placed(self._placements)
         return evaluator
 
     def hold(self, pod: PodInfo, node_name: str) -> None:
-        """Reserve the node's capacity for a pod that is not placed yet."""
+        """Reserve capacity on the node for a nominated pod."""
         index = next((index for index, node in enumerate(self.nodes) if node.name == node_name), None)
         if index is not None:
             self.place(pod, index)
@@ -180,9 +182,9 @@ class _Round:
 
 
 class _Search:
-    """Keeps the nodes where one family fits, best first, in one heap per zone, or per set of topology domains.
+    """The feasible nodes for one family, best first, in one heap per zone or per set of topology domains.
 
-    An entry of a heap is (minus score, node index, version); one whose version is not the node's newest is outdated.
+    A heap entry is (negated score, node index, version). An entry is stale if its version is not the node's latest.
     """
 
     def __init__(self, family: PodFamily, state: _Round, pods: int, evaluator: AffinityEvaluator | None) -> None:
@@ -190,14 +192,14 @@ class _Search:
         self._family = family
         self._state = state
         self._passes = tuple(each.passes for each in DYNAMIC_FILTERS if each.relevant(family))
-        self._rates = tuple((each.rate, each.weight) for each in DYNAMIC_SCORES if each.relevant(family))
+        self._scorers = tuple((each.rate, each.weight) for each in DYNAMIC_SCORES if each.relevant(family))
         self._zoned = bool(family.owner) and state.zoned and not (evaluator is not None and evaluator.has_preferences)
         self._sampled = len(state.nodes) > SAMPLE_ABOVE_NODES and pods <= SAMPLE_PODS_MAX
         self._fill()
 
     def best(self) -> tuple[int, int] | None:
-        """Return (score, node index) of the best node now, or None when no node passes every filter."""
-        self._follow()
+        """Return (score, node index) of the current best node, or None if no node passes every filter."""
+        self._rescore_touched()
         top = self._top()
         if top is None and self._sampled:
             self._sampled = False
@@ -206,20 +208,20 @@ class _Search:
         return top
 
     def _fill(self) -> None:
-        """Rate every node, or enough of them."""
+        """Score every node, or a large enough sample."""
         state, family = self._state, self._family
         nodes, usage, evaluator = state.nodes, state.usage, self.evaluator
         self._seen = len(state.touched)
         self._version: dict[int, int] = {}
         self._static: dict[int, int] = {}
-        self._heaps: dict[_Cell, list[tuple[int, int, int]]] = {}
+        self._heaps: dict[_HeapKey, list[tuple[int, int, int]]] = {}
         self._zone_pods: Counter[str] = Counter()
         if self._zoned:
             for node, used in zip(nodes, usage, strict=True):
                 self._zone_pods[node.zone] += used.owners.get(family.owner, 0)
         count = len(nodes)
         start = state.cursor % count if self._sampled else 0
-        enough = _enough(count) if self._sampled else count
+        enough = _sample_size(count) if self._sampled else count
         static_score, passed = state.cluster.static_scores(family.requirements).score_of, 0
         for step in range(count):
             index = start + step
@@ -230,11 +232,11 @@ class _Search:
             if static == UNFIT:
                 continue
             self._static[index] = static
-            score = self._rate(index)
+            score = self._score(index)
             if score is None:
                 continue
-            cell = node.zone if evaluator is None else evaluator.domains(node)
-            self._heaps.setdefault(cell, []).append((-score, index, 0))
+            heap_key = node.zone if evaluator is None else evaluator.domains(node)
+            self._heaps.setdefault(heap_key, []).append((-score, index, 0))
             passed += 1
             if passed >= enough:
                 break
@@ -243,19 +245,19 @@ class _Search:
         for heap in self._heaps.values():
             heapify(heap)
 
-    def _rate(self, index: int) -> int | None:
-        """Return the node's score without its zone's, or None when a dynamic filter refuses it."""
+    def _score(self, index: int) -> int | None:
+        """Return the node's score, excluding the zone score, or None if a dynamic filter rejects it."""
         family, node, usage = self._family, self._state.nodes[index], self._state.usage[index]
         for passes in self._passes:
             if not passes(family, node, usage):
                 return None
         score = self._static[index]
-        for rate, weight in self._rates:
+        for rate, weight in self._scorers:
             score += weight * rate(family, node, usage)
         return score
 
-    def _follow(self) -> None:
-        """Rate again the nodes that were touched since this family last looked."""
+    def _rescore_touched(self) -> None:
+        """Rescore the nodes that received a pod since this search last ran."""
         touched = self._state.touched
         if self._seen == len(touched):
             return
@@ -271,10 +273,10 @@ class _Search:
             if index not in self._static:
                 continue
             self._version[index] = version = self._version.get(index, 0) + 1
-            score = self._rate(index)
+            score = self._score(index)
             if score is not None:
-                cell = nodes[index].zone if evaluator is None else evaluator.domains(nodes[index])
-                heappush(self._heaps[cell], (-score, index, version))
+                heap_key = nodes[index].zone if evaluator is None else evaluator.domains(nodes[index])
+                heappush(self._heaps[heap_key], (-score, index, version))
 
     def _top(self) -> tuple[int, int] | None:
         live: list[tuple[int, int]] = []
@@ -289,20 +291,21 @@ class _Search:
         if not live:
             return None
         if evaluator is None and not self._zoned:
-            minus, index = min(live)
-            return -minus, index
+            negated, index = min(live)
+            return -negated, index
         extra = evaluator.rate([nodes[index] for _, index in live]) if evaluator is not None else [0] * len(live)
         if self._zoned:
             pods_in_zone = [self._zone_pods[nodes[index].zone] for _, index in live]
             fewest = min(pods_in_zone)
             extra = [
-                more + ZONE_WEIGHT * zone_rating(pods, fewest) for more, pods in zip(extra, pods_in_zone, strict=True)
+                bonus + ZONE_WEIGHT * zone_rating(pods, fewest) for bonus, pods in zip(extra, pods_in_zone, strict=True)
             ]
-        _, index, minus = min((minus - more, index, minus) for (minus, index), more in zip(live, extra, strict=True))
-        return -minus, index
+        _, index, negated = min(
+            (negated - bonus, index, negated) for (negated, index), bonus in zip(live, extra, strict=True)
+        )
+        return -negated, index
 
 
-def _enough(count: int) -> int:
-    """Return how many passing nodes a sampled search wants: a twentieth. The next one-off pod looks at the following
-    ones."""
+def _sample_size(count: int) -> int:
+    """Return the number of feasible nodes at which a sampled search stops: 5% of all nodes, with a minimum."""
     return max(_SAMPLE_NODES_MIN, count // 20)

@@ -1,12 +1,12 @@
-"""Turn the decisions of a round into steps of a transaction. Pure.
+"""Turn the decisions of a round into transaction steps. Pure.
 
-A decision is made about facts; its write is made from the pod as it is when the write is proposed. A pod that was
-bound, deleted or replaced meanwhile makes the decision void. The node must not have changed at all since it was chosen
-(it may have been cordoned): its revision of that moment is compared, and the pod is tried again otherwise.
+A decision is based on the cache, but its write is built from the pod's current state. The decision is dropped if the
+pod has since been bound, deleted or replaced. The node must be unchanged since it was selected, because it may have
+been cordoned. Its revision is a precondition, and the pod is retried if that fails.
 
-What placing a pod means for its claims is written in the same transaction, all or nothing. A claim that waited for its
-first pod learns the node, and gets a free volume there if one fits; the volume controller makes a new one otherwise. A
-volume that the pod already has must still be reachable from the node at that moment.
+Changes to the pod's claims are written atomically in the same transaction. A claim that waits for its first consumer
+gets the selected node, and a free volume on it if one matches; otherwise the volume controller provisions one. A volume
+that is already bound must still be accessible from the node.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ NO_STEP = TransactionStep((), ())
 
 
 class SchedulingDecision(msgspec.Struct, frozen=True):
-    """Holds what was decided about one pod.
+    """The scheduler's decision for one pod.
 
-    With a ``node_name`` the pod is bound to it. Without one it waits, for ``reason`` (Unschedulable, SchedulingGated)
-    with ``message``. ``nominated_node``: the node that makes room for it by the deletion of ``victims``.
-    ``devices``: the writes for its ResourceClaims, which hold only while nothing that they were decided on has changed.
+    With a ``node_name`` the pod is bound to that node. Otherwise it stays pending, with ``reason`` (Unschedulable or
+    SchedulingGated) and ``message``. ``nominated_node``: the node on which ``victims`` are preempted. ``devices``: the
+    writes for its ResourceClaims, guarded by the revisions that they were computed from.
     """
 
     pod: PodInfo
@@ -62,7 +62,7 @@ class SchedulingDecision(msgspec.Struct, frozen=True):
 
 
 def binding_decisions(plan: SchedulingPlan, view: View) -> list[SchedulingDecision]:
-    """Return the decisions for the pods that a round has placed. ``view`` is the state that it was decided on."""
+    """Return the decisions for the pods that a round placed. ``view`` is the state that the round was based on."""
     nodes = {binding.node_name: view.stored("Node", "", binding.node_name) for binding in plan.placements}
     revisions = {name: stored.revision for name, stored in nodes.items() if stored is not None}
     return [
@@ -71,10 +71,10 @@ def binding_decisions(plan: SchedulingPlan, view: View) -> list[SchedulingDecisi
     ]
 
 
-def pending_decision(pod: PodInfo, refusal: FitFailure, nomination: Nomination | None) -> SchedulingDecision:
+def pending_decision(pod: PodInfo, failure: FitFailure, nomination: Nomination | None) -> SchedulingDecision:
     if nomination is None:
-        return SchedulingDecision(pod, reason="Unschedulable", message=refusal.message)
-    message = f"{refusal.message} preemption: pods of lower priority leave {nomination.node_name} for it."
+        return SchedulingDecision(pod, reason="Unschedulable", message=failure.message)
+    message = f"{failure.message} preemption: lower-priority pods on {nomination.node_name} are being preempted."
     return SchedulingDecision(
         pod, reason="Unschedulable", message=message, nominated_node=nomination.node_name, victims=nomination.victims
     )
@@ -87,9 +87,9 @@ def transaction_step(
     names: NameGenerator,
     reserved: ReservedVolumes | None = None,
 ) -> TransactionStep | None:
-    """Return the step that carries out the decision, or None when it is void or says nothing new.
+    """Return the step that applies the decision, or None if it is obsolete or changes nothing.
 
-    ``reserved``: volumes that other steps of the same transaction reserve already.
+    ``reserved``: the volumes that other steps of the same transaction have reserved.
     """
     pod = view.get(Pod, decision.pod.namespace, decision.pod.name)
     if pod is None or pod.metadata.uid != decision.pod.uid or pod.spec.node_name or pod.metadata.deletion_timestamp:
@@ -113,7 +113,7 @@ def transaction_step(
         event = ("Warning", "FailedScheduling", decision.message)
     before = find_condition(pod, "PodScheduled")
     same_nomination = (pod.status.nominated_node_name or "") == decision.nominated_node and not decision.victims
-    if before is not None and not decision.node_name and same_nomination and _says_the_same(before, condition):
+    if before is not None and not decision.node_name and same_nomination and _is_same_condition(before, condition):
         return None
     status = msgspec.structs.replace(pod.status, nominated_node_name=decision.nominated_node or None)
     pod = msgspec.structs.replace(pod, status=status)
@@ -129,17 +129,17 @@ def transaction_step(
     steps = [TransactionStep(tuple(compares), tuple(puts))]
     steps += (each for each in (decision.devices, event_step) if each is not None)
     for victim in decision.victims:
-        steps += _preempted(view, victim, decision, now, names)
+        steps += _preemption_steps(view, victim, decision, now, names)
     return TransactionStep(
         tuple(compare for each in steps for compare in each.compares),
         tuple(write for each in steps for write in each.writes),
     )
 
 
-def _preempted(
+def _preemption_steps(
     view: View, victim: PodInfo, decision: SchedulingDecision, now: dt.datetime, names: NameGenerator
 ) -> Iterator[TransactionStep]:
-    """Yield the steps that delete a preempted pod as a user's DELETE would; none for one that has gone by itself."""
+    """Yield the steps that delete a preempted pod like a user's DELETE, unless it is already terminating or gone."""
     pod = view.get(Pod, victim.namespace, victim.name)
     if pod is None or pod.metadata.uid != victim.uid or pod.metadata.deletion_timestamp is not None:
         return
@@ -156,7 +156,7 @@ def _preempted(
         yield event
 
 
-def _says_the_same(one: PodCondition, other: PodCondition) -> bool:
+def _is_same_condition(one: PodCondition, other: PodCondition) -> bool:
     return (one.status, one.reason, one.message) == (other.status, other.reason, other.message)
 
 
@@ -171,15 +171,15 @@ def _with_condition(pod: Pod, condition: PodCondition, now: dt.datetime) -> Pod:
 
 
 class ReservedVolumes:
-    """Holds what the steps of one transaction have reserved: a second taker must try again later."""
+    """The volumes and claims reserved by the steps of one transaction. A conflicting pod must retry later."""
 
     def __init__(self) -> None:
         self.volumes: set[str] = set()
-        self.claims: dict[Key, str] = {}  # -> the node
+        self.claims: dict[Key, str] = {}  # claim -> node
 
 
 def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes) -> TransactionStep | None:
-    """Return the step for the pod's claims, or None when they do not allow the pod on that node any more."""
+    """Return the step for the pod's claims, or None if they no longer allow the pod on that node."""
     uses = claims_of(pod)
     if not uses:
         return NO_STEP
@@ -204,23 +204,25 @@ def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
                 return None
             compares.append(unchanged(volume))
         elif key not in reserved.claims and not rules.selected_node(claim):
-            chosen = with_metadata(claim, annotations={**claim.metadata.annotations, storage.SELECTED_NODE: node_name})
+            annotated = with_metadata(
+                claim, annotations={**claim.metadata.annotations, storage.SELECTED_NODE: node_name}
+            )
             compares.append(unchanged(claim))
-            writes.append(put(chosen))
+            writes.append(put(annotated))
             free = (each for each in view.list(PersistentVolume) if each.metadata.name not in reserved.volumes)
             free_volume = rules.smallest_match(free, claim, node)
             storage_class = view.get(StorageClass, "", class_of(claim) or "")
             if free_volume is not None:
                 reserved.volumes.add(free_volume.metadata.name)
                 compares.append(unchanged(free_volume))
-                writes.append(put(_taken(free_volume, claim)))
+                writes.append(put(_reserve_volume(free_volume, claim)))
             elif not (rules.is_local(storage_class) or rules.has_external_provisioner(storage_class)):
-                return None  # another pod of this round has taken what this one counted on
+                return None  # another pod in this round took the volume that this pod needed
         reserved.claims[key] = node_name
     return TransactionStep(tuple(compares), tuple(writes))
 
 
-def _taken(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
+def _reserve_volume(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
     return msgspec.structs.replace(
         volume, spec=msgspec.structs.replace(volume.spec, claim_ref=rules.claim_reference(claim))
     )

@@ -1,9 +1,8 @@
-"""Explain why a pod is where it is, or nowhere. Pure.
+"""Explain why a pod was placed on its node, or why it is unschedulable. Pure.
 
-``explain`` computes every filter's answer for every node when somebody asks, on any master. ``describe_failure`` is the
-short form that each round keeps for pods it could not place: the one-line message of the PodScheduled condition and the
-FailedScheduling event, and the changes that make another try worth while. ``format_table`` formats what ``orchestr8
-why`` prints.
+``explain`` runs every filter against every node on demand, on any master. ``describe_failure`` is the short form that a
+round keeps for unschedulable pods: the message of the PodScheduled condition and the FailedScheduling event, and the
+cluster events that justify a retry. ``format_table`` renders the output of ``orchestr8 why``.
 """
 
 from __future__ import annotations
@@ -32,9 +31,9 @@ _NO_NODES = "no nodes available to schedule pods: no worker has joined yet (orch
 
 
 class FitFailure(msgspec.Struct, frozen=True):
-    """Says why a pod fits nowhere.
+    """The reason why a pod fits on no node.
 
-    ``message``: worded like kube-scheduler's. ``retry_events``: the changes that one of the failed filters can see.
+    ``message`` follows kube-scheduler's wording. ``retry_events``: the events that can change a failed filter's result.
     """
 
     message: str
@@ -42,9 +41,9 @@ class FitFailure(msgspec.Struct, frozen=True):
 
 
 class NodeResult(msgspec.Struct, frozen=True, rename="camel"):
-    """Holds every filter's answer about one node.
+    """The results of all filters for one node.
 
-    ``scores``: weighted points, where 100 is the best of a score with weight 1; empty where the pod does not fit.
+    ``scores``: weighted points, where 100 is the maximum of a score with weight 1. Empty if the pod does not fit.
     """
 
     node: str
@@ -58,10 +57,10 @@ class NodeResult(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Explanation(msgspec.Struct, frozen=True, rename="camel"):
-    """Explains the placing of one pod.
+    """The scheduling explanation for one pod.
 
-    ``state``: Pending, Gated, Bound or Finished. ``nodes``: those that fit first, best first; then by name.
-    ``preemption``: whether pods of lower priority make room for it, or why not; empty where there are none.
+    ``state``: Pending, Gated, Bound or Finished. ``nodes``: feasible nodes by descending score, then the rest by name.
+    ``preemption``: whether preemption can help; empty if there are no lower-priority pods.
     """
 
     namespace: str
@@ -82,7 +81,7 @@ def describe_failure(
 ) -> FitFailure:
     """Return why ``family`` fits on none of ``nodes``.
 
-    ``allocation``: in the order of ``nodes``. ``affinity_evaluator``: evaluates what other pods mean for it.
+    ``usage`` is in the order of ``nodes``. ``evaluator`` evaluates the inter-pod constraints.
     """
     counts: Counter[str] = Counter()
     events = ClusterEvent.NODE_ADDED
@@ -96,36 +95,39 @@ def describe_failure(
 
 
 def explain(view: View, namespace: str, name: str, now: dt.datetime) -> Explanation:
-    """Explain the placing of one pod; a bound pod is rated as if it were to be placed now. Raises NotFound."""
+    """Explain the scheduling of one pod. A bound pod is scored as if it were scheduled now. Raises NotFound."""
     pod = view.get(Pod, namespace, name)
     if pod is None:
         raise NotFound(f'pod "{name}" not found in namespace "{namespace}"')
     cluster = SchedulerCache.from_view(view)
-    facts = cluster.pods[(namespace, name)]
+    info = cluster.pods[(namespace, name)]
     created = pod.metadata.creation_timestamp
     cluster.remove_pod(namespace, name)
-    answers = _answers(facts, cluster)
-    answers.sort(key=lambda each: (not each.fits, -each.total, each.node))
-    fitting = sum(1 for each in answers if each.fits)
+    node_results = _node_results(info, cluster)
+    node_results.sort(key=lambda each: (not each.fits, -each.total, each.node))
+    fitting = sum(1 for each in node_results if each.fits)
     hints: tuple[str, ...] = ()
     preemption = ""
-    if facts.node_name and facts.occupies_node:
-        state, headline = "Bound", f"on node {facts.node_name}; {fitting} of {len(answers)} nodes would fit now."
-    elif not facts.is_pending:
-        state, headline = "Finished", "finished or being deleted; nothing is to be placed."
-    elif facts.gates:
-        state, headline = "Gated", f"held back by its scheduling gates: {', '.join(facts.gates)}."
+    if info.node_name and info.occupies_node:
+        state, headline = "Bound", f"on node {info.node_name}; {fitting} of {len(node_results)} nodes would fit now."
+    elif not info.is_pending:
+        state, headline = "Finished", "the pod has finished or is being deleted, so there is nothing to schedule."
+    elif info.gates:
+        state, headline = "Gated", f"blocked by its scheduling gates: {', '.join(info.gates)}."
     else:
-        state, headline = "Pending", f"{fitting} of {len(answers)} nodes fit." if answers else f"{_NO_NODES}."
+        state, headline = "Pending", f"{fitting} of {len(node_results)} nodes fit." if node_results else f"{_NO_NODES}."
         if not fitting:
-            hints, preemption = _hints(answers), _preemption(facts, cluster, partial(eviction_allowance, view, now))
-    return Explanation(namespace, name, state, headline, created, tuple(answers), hints, preemption)
+            hints, preemption = (
+                _hints(node_results),
+                _describe_preemption(info, cluster, partial(eviction_allowance, view, now)),
+            )
+    return Explanation(namespace, name, state, headline, created, tuple(node_results), hints, preemption)
 
 
 def without_others(explanation: Explanation, own_node: str | None) -> Explanation:
-    """Return the explanation for somebody who may read the pod alone: it tells no more than the pod's events do.
+    """Redact the explanation for a user who can read only the pod, so that it reveals no more than the pod's events.
 
-    Other nodes lose their names, and all lose their labels and amounts. Hints and victims would name them again.
+    Other nodes' names, and all labels and amounts, are removed. So are hints and victims, which would reveal them.
     """
     nodes = tuple(
         NodeResult(
@@ -140,15 +142,15 @@ def without_others(explanation: Explanation, own_node: str | None) -> Explanatio
 
 
 def remedies(pod: PodInfo, cluster: SchedulerCache, without: Collection[str]) -> tuple[str, ...]:
-    """Return what would make a waiting pod fit on a node other than these."""
-    return _hints([each for each in _answers(pod, cluster) if each.node not in without and not each.fits])
+    """Return the changes that would let a pending pod fit on a node that is not in ``without``."""
+    return _hints([each for each in _node_results(pod, cluster) if each.node not in without and not each.fits])
 
 
-def _preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], EvictionAllowance]) -> str:
-    """Describe whether the scheduler can preempt pods of lower priority for this one."""
+def _describe_preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], EvictionAllowance]) -> str:
+    """Describe whether the scheduler can preempt lower-priority pods for this pod."""
     nodes = cluster.nodes()
     if pod.nominated_node:
-        return f"{pod.nominated_node} makes room: pods of lower priority are ending there"
+        return f"lower-priority pods are terminating on {pod.nominated_node}"
     search = Preemption(
         cluster, nodes, [cluster.allocation(node.name) for node in nodes], protected, cluster.affinity_evaluator
     )
@@ -158,23 +160,25 @@ def _preemption(pod: PodInfo, cluster: SchedulerCache, protected: Callable[[], E
         return "none: its preemptionPolicy is Never"
     nomination = search.nominate(pod, cluster.affinity.effective_constraints(pod))
     if nomination is None:
-        return "no node would have room without its pods of lower priority either"
+        return "preempting lower-priority pods would not help on any node"
     names = ", ".join(f"{each.namespace}/{each.name}" for each in nomination.victims)
     return (
-        f"{nomination.node_name} makes room by ending {names}" if names else f"{nomination.node_name} is getting room"
+        f"{names} will be preempted on {nomination.node_name}"
+        if names
+        else f"waiting for pods to terminate on {nomination.node_name}"
     )
 
 
 def format_table(explanation: Explanation, now: dt.datetime) -> str:
-    """Format the text of ``orchestr8 why``: a headline, one line a node, and what would help."""
-    age = _age(now - explanation.created) if explanation.created is not None else ""
+    """Render the output of ``orchestr8 why``: a headline, one row per node, and suggested fixes."""
+    age = _format_age(now - explanation.created) if explanation.created is not None else ""
     lines = [f"{explanation.state}{f' {age}' if age else ''}: {explanation.headline}"]
     columns = list(dict.fromkeys(cell.column for node in explanation.nodes for cell in node.cells))
     rows = [["NODE", *columns, "score"]]
     for node in explanation.nodes:
         cells = {cell.column: cell for cell in node.cells}
         score = f"{node.total:.0f}" if node.fits else "-"
-        rows.append([node.node, *(_mark(cells.get(column)) for column in columns), score])
+        rows.append([node.node, *(_format_cell(cells.get(column)) for column in columns), score])
     if explanation.nodes:
         widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
         lines += [
@@ -187,7 +191,7 @@ def format_table(explanation: Explanation, now: dt.datetime) -> str:
     return "\n".join(lines)
 
 
-def _answers(pod: PodInfo, cluster: SchedulerCache) -> list[NodeResult]:
+def _node_results(pod: PodInfo, cluster: SchedulerCache) -> list[NodeResult]:
     family, evaluator = pod.family, cluster.affinity_evaluator(pod)
     cells = {
         node.name: tuple(
@@ -231,20 +235,20 @@ def _message(nodes: int, counts: Counter[str]) -> str:
     return f"0/{nodes} nodes are available: {reasons}."
 
 
-def _hints(answers: Sequence[NodeResult]) -> tuple[str, ...]:
-    """Return what would open the nodes that lack least: at most two things each."""
-    missing = [[cell.remedy for cell in answer.cells if not cell.ok] for answer in answers]
+def _hints(node_results: Sequence[NodeResult]) -> tuple[str, ...]:
+    """Return the fixes for the nodes that are closest to fitting, with at most two failed filters each."""
+    missing = [[cell.remedy for cell in result.cells if not cell.ok] for result in node_results]
     closest = sorted((remedies for remedies in missing if len(remedies) <= 2 and all(remedies)), key=len)
     return tuple(dict.fromkeys(" and ".join(remedies) for remedies in closest))[:_HINTS]
 
 
-def _mark(cell: FilterResult | None) -> str:
+def _format_cell(cell: FilterResult | None) -> str:
     if cell is None:
         return ""
     return f"{'✓' if cell.ok else '✗'} {cell.detail}".rstrip()
 
 
-def _age(age: dt.timedelta) -> str:
+def _format_age(age: dt.timedelta) -> str:
     seconds = max(0, int(age.total_seconds()))
     if seconds < 120:
         return f"{seconds} s"

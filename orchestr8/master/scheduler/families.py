@@ -1,4 +1,4 @@
-"""Read pods into ``PodInfo``, so that those which the scheduler cannot tell apart share one family. Pure."""
+"""Convert pods to ``PodInfo``, so that pods which are equivalent for scheduling share one family. Pure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from orchestr8.master.scheduler.pod_requests import allocated_beyond_spec, pod_r
 
 
 class PodFamilies:
-    """Gives equal families and requirements one identity for as long as somebody holds them."""
+    """Interning table for families and requirements. Entries live as long as they are referenced."""
 
     def __init__(self) -> None:
         self._requirements: WeakValueDictionary[object, NodeRequirements] = WeakValueDictionary()
@@ -41,8 +41,8 @@ class PodFamilies:
     ) -> PodInfo:
         """Return the pod's ``PodInfo``.
 
-        ``before``: that of the same pod under an equal spec and owner, whose family is taken over unread. ``volumes``
-        and ``devices``: what its claims require.
+        ``before``: the same pod's previous info, if its spec and owner are unchanged; its family is reused. ``volumes``
+        and ``devices``: the requirements of its claims.
         """
         meta, spec, node_name = pod.metadata, pod.spec, pod.spec.node_name or ""
         created = meta.creation_timestamp
@@ -72,24 +72,26 @@ class PodFamilies:
         )
 
     def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
-        """Return the pod's family. The pods of one template come in a row, and only the first is read."""
+        """Return the pod's family. Pods from one template usually arrive consecutively, so the last result is
+        cached.
+        """
         if devices is not None:
             return self._read_family(pod, volumes, devices)
         spec = msgspec.structs.replace(pod.spec, node_name=None)
-        facts = pod.metadata.owner_references, spec, allocated_beyond_spec(pod), volumes
-        family = self._last[1]() if self._last is not None and self._last[0] == facts else None
+        inputs = pod.metadata.owner_references, spec, allocated_beyond_spec(pod), volumes
+        family = self._last[1]() if self._last is not None and self._last[0] == inputs else None
         if family is None:
             family = self._read_family(pod, volumes, None)
-            self._last = facts, ref(family)
+            self._last = inputs, ref(family)
         return family
 
     def _read_family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
         requests = pod_requests(pod)
         if volumes.unbound_claims:
-            fresh_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
-            requests = msgspec.structs.replace(requests, volume_bytes=fresh_bytes)
+            new_bytes = sum(unbound_claim.new_volume_bytes for unbound_claim in volumes.unbound_claims)
+            requests = msgspec.structs.replace(requests, volume_bytes=new_bytes)
         owner = next((o.uid for o in pod.metadata.owner_references if o.controller), "")
-        requirements = self._needs_of(pod, volumes)
+        requirements = self._node_requirements(pod, volumes)
         if devices is not None:
             return PodFamily(owner, requirements, requests, devices)
         key = (owner, id(requirements), requests)
@@ -98,7 +100,7 @@ class PodFamilies:
             self._families[key] = family = PodFamily(owner, requirements, requests)
         return family
 
-    def _needs_of(self, pod: Pod, volumes: VolumeRequirements) -> NodeRequirements:
+    def _node_requirements(self, pod: Pod, volumes: VolumeRequirements) -> NodeRequirements:
         spec = pod.spec
         affinity = spec.affinity.node_affinity if spec.affinity is not None else None
         required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
@@ -117,7 +119,7 @@ class PodFamilies:
 
 
 def _images(spec: PodSpec) -> set[str]:
-    """Return the images of the containers and of the volumes that are images."""
+    """Return the images of the containers and the image volumes."""
     references = [container.image for container in spec.containers]
     references += [volume.image.reference for volume in spec.volumes if volume.image is not None]
     return {normalize(image) for image in references if image}

@@ -1,13 +1,13 @@
-"""Decide whether a pod can run on a node, and if not, why: one class per question.
+"""Scheduling filters, which decide whether a pod can run on a node and explain why not.
 
-A filter answers three things: whether it is relevant for this family, whether the node passes (fast, for the search),
-and what to show a user (every cell of the table of ``orchestr8 why``, passed or not). It also names the changes of the
-cluster that may turn its no into a yes, so that a waiting pod is tried again when, and only when, that can help.
+``relevant`` returns whether a filter applies to a family. ``passes`` is the fast check for the search. ``inspect``
+returns the cells for the table of ``orchestr8 why``, whether or not the node passes. ``retry_events`` lists the cluster
+events that can turn a failure into a pass, so a pending pod is retried only when that can help.
 
-Static filters look at the node alone, and their answer is cached until the node changes. Dynamic filters look at what
-runs there. To add a filter, write the class and put it into one of the two lists at the end.
+Static filters depend only on the node, and their results are cached until it changes. Dynamic filters also depend on
+the node's pods. To add a filter, write its class and add it to one of the two lists at the end.
 
-Source: Kubernetes, "Assigning pods to nodes", "Taints and tolerations"; messages are worded like kube-scheduler's.
+Source: Kubernetes, "Assigning pods to nodes", "Taints and tolerations". The messages follow kube-scheduler's.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequir
 from orchestr8.master.scheduler.volumes import VolumeCapacityFilter, VolumeClaimsFilter, VolumeNodeAffinityFilter
 
 NOT_READY = Taint(key=NOT_READY_TAINT, effect="NoSchedule")
-_PRESSURES = {  # taints that stand for what a node is short of
+_PRESSURES = {  # pressure taint -> what the node needs
     DISK_PRESSURE_TAINT: "more free disk space",
     MEMORY_PRESSURE_TAINT: "more free memory",
     PID_PRESSURE_TAINT: "fewer processes",
@@ -48,9 +48,9 @@ _AFFINITY_SUMMARY = "node(s) didn't match Pod's node affinity/selector"
 
 
 class NodeReadyFilter:
-    """Requires that the node's agent reports Ready.
+    """Filter that requires the node to be Ready.
 
-    A pod can tolerate that like the taint of the same meaning, as daemons do.
+    A pod that tolerates the not-ready taint, as daemon pods can, also passes.
     """
 
     retry_events = ClusterEvent.NODE_READY
@@ -69,7 +69,7 @@ class NodeReadyFilter:
 
 
 class NodeUnschedulableFilter:
-    """Requires that the node is not cordoned, or that the pod tolerates it."""
+    """Filter that requires the node not to be cordoned, unless the pod tolerates that."""
 
     retry_events = ClusterEvent.NODE_TAINTS
     passes_unrestricted = True
@@ -88,7 +88,7 @@ class NodeUnschedulableFilter:
 
 
 class TaintTolerationFilter:
-    """Requires that the pod tolerates every NoSchedule and NoExecute taint of the node."""
+    """Filter that requires the pod to tolerate all of the node's NoSchedule and NoExecute taints."""
 
     retry_events = ClusterEvent.NODE_TAINTS
     passes_unrestricted = True
@@ -97,21 +97,21 @@ class TaintTolerationFilter:
         return True
 
     def passes(self, requirements: NodeRequirements, node: NodeInfo) -> bool:
-        return not node.taints or self._against(requirements, node) is None
+        return not node.taints or self._untolerated_taint(requirements, node) is None
 
     def inspect(self, requirements: NodeRequirements, node: NodeInfo) -> tuple[FilterResult, ...]:
-        taint = self._against(requirements, node)
+        taint = self._untolerated_taint(requirements, node)
         if taint is None:
             return (FilterResult("taint", True),)
         text = taint_text(taint)
         summary = f"node(s) had untolerated taint {{{taint.key}: {taint.value or ''}}}"
         shortage = _PRESSURES.get(taint.key)
-        remedy = f"{node.name} had {shortage}" if shortage else f"the pod tolerated {text} of {node.name}"
+        remedy = f"{node.name} had {shortage}" if shortage else f"the pod tolerated {text} on {node.name}"
         return (FilterResult("taint", False, text, summary, remedy),)
 
-    def _against(self, requirements: NodeRequirements, node: NodeInfo) -> Taint | None:
+    def _untolerated_taint(self, requirements: NodeRequirements, node: NodeInfo) -> Taint | None:
         for taint in node.taints:
-            # A cordon (and unreadiness) is told by its own filter; the taint of the same meaning would say it twice.
+            # Cordons and unreadiness have their own filters. Skip the equivalent taints to avoid reporting them twice.
             if taint.effect == "PreferNoSchedule" or (taint.key == UNSCHEDULABLE.key and node.unschedulable):
                 continue
             if taint.key == NOT_READY.key and taint.effect == "NoSchedule" and not node.ready:
@@ -122,7 +122,7 @@ class TaintTolerationFilter:
 
 
 class NodeSelectorFilter:
-    """Requires every label of the pod's nodeSelector."""
+    """Filter that requires every label in the pod's nodeSelector."""
 
     retry_events = ClusterEvent.NODE_LABELS
     passes_unrestricted = False
@@ -149,7 +149,7 @@ class NodeSelectorFilter:
 
 
 class NodeAffinityFilter:
-    """Requires that one term of requiredDuringSchedulingIgnoredDuringExecution matches, with all its expressions."""
+    """Filter that requires the node to match one term of the pod's required node affinity."""
 
     retry_events = ClusterEvent.NODE_LABELS
     passes_unrestricted = False
@@ -166,16 +166,16 @@ class NodeAffinityFilter:
         terms = requirements.required_terms or ()
         mismatches = [first_mismatch(term, node) for term in terms]
         detail = " or ".join(dict.fromkeys(mismatches)) or "no term can match"
-        remedy = f"the labels of {node.name} met the pod's required node affinity ({detail})"
+        remedy = f"the labels of {node.name} matched the pod's required node affinity ({detail})"
         if terms and not any(matches_name(term, node) for term in terms):
             remedy = ""
         return (FilterResult("affinity", False, detail, _AFFINITY_SUMMARY, remedy),)
 
 
 class NodeResourcesFilter:
-    """Requires that the pod's requests fit into what the node has left: CPU, memory, storage, pods, extended resources.
+    """Filter that requires free capacity for the pod's CPU, memory, storage, pod count and extended resources.
 
-    A resource that the pod does not request never stands in its way, even where a node is overcommitted.
+    Resources that the pod does not request are ignored, even if the node is overcommitted.
     """
 
     retry_events = ClusterEvent.POD_REMOVED | ClusterEvent.NODE_CAPACITY
@@ -217,7 +217,7 @@ class NodeResourcesFilter:
         if usage.pods < node.pods:
             cells.append(FilterResult("pods", True, f"{usage.pods}/{node.pods}"))
         else:
-            remedy = f"a pod left {node.name}"
+            remedy = f"{node.name} ran fewer pods"
             cells.append(FilterResult("pods", False, f"{usage.pods}/{node.pods}", "Too many pods", remedy))
         return tuple(cells)
 
@@ -236,12 +236,12 @@ def _amount_cell(resource: str, requested: int, free: int, node: str, format_amo
         False,
         detail,
         f"Insufficient {resource}",
-        f"{node} had {format_amount(requested - free)} {resource} more",
+        f"{node} had {format_amount(requested - free)} more {resource}",
     )
 
 
 class HostPortsFilter:
-    """Requires that no pod there holds one of the pod's host ports on the same address; 0.0.0.0 meets every address."""
+    """Filter that requires the pod's host ports to be free. 0.0.0.0 conflicts with every address."""
 
     retry_events = ClusterEvent.POD_REMOVED
 
@@ -257,7 +257,7 @@ class HostPortsFilter:
             return (FilterResult("ports", True),)
         detail = ", ".join(f"{number}/{protocol} taken" for _, protocol, number in taken)
         summary = "node(s) didn't have free ports for the requested pod ports"
-        return (FilterResult("ports", False, detail, summary, f"the pod with that host port left {node.name}"),)
+        return (FilterResult("ports", False, detail, summary, f"that host port were free on {node.name}"),)
 
 
 STATIC_FILTERS: tuple[StaticFilter, ...] = (

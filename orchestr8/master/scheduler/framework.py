@@ -1,7 +1,4 @@
-"""Define what a scheduling filter is and what it answers.
-
-filters.py, the queue and the explanations share these types.
-"""
+"""The interfaces and result types of scheduling filters, shared by the filters, the queue and the explanations."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequir
 
 
 class ClusterEvent(enum.Flag):
-    """Names the changes of the cluster after which an unschedulable pod may fit."""
+    """Cluster changes after which an unschedulable pod may fit."""
 
     NONE = 0
     NODE_ADDED = enum.auto()
@@ -24,16 +21,16 @@ class ClusterEvent(enum.Flag):
     NODE_CAPACITY = enum.auto()
     POD_REMOVED = enum.auto()
     VOLUMES = enum.auto()
-    POD_AFFINITY = enum.auto()  # a pod came, or its labels or those of a namespace changed
+    POD_AFFINITY = enum.auto()  # a pod was placed, or the labels of a pod or namespace changed
     ANY = NODE_ADDED | NODE_READY | NODE_LABELS | NODE_TAINTS | NODE_CAPACITY | POD_REMOVED | VOLUMES | POD_AFFINITY
 
 
 class FilterResult(msgspec.Struct, frozen=True):
-    """Holds one answer of one filter about one node.
+    """One result of one filter for one node.
 
-    ``column`` heads the column of the table of ``orchestr8 why``, ``detail`` stands in it. ``summary`` is what the
-    one-line message counts over the nodes, and ``remedy`` completes "Would fit if ...". Both are empty where the node
-    passed; ``remedy`` is also empty where nothing helps.
+    ``column`` and ``detail`` are the header and the cell in the table of ``orchestr8 why``. The one-line message counts
+    nodes by ``summary``, and ``remedy`` completes "Would fit if ...". Both are empty if the node passed. ``remedy`` is
+    also empty if there is no fix.
     """
 
     column: str
@@ -44,9 +41,9 @@ class FilterResult(msgspec.Struct, frozen=True):
 
 
 class StaticFilter(Protocol):
-    """Checks what depends on the node's own object alone.
+    """A filter that depends only on the Node object.
 
-    ``passes_unrestricted``: an unrestricted node (info.py) passes whatever the pod is, so it need not be asked.
+    ``passes_unrestricted``: an unrestricted node (info.py) passes for every pod, so the filter can be skipped.
     """
 
     retry_events: ClusterEvent
@@ -58,7 +55,7 @@ class StaticFilter(Protocol):
 
 
 class DynamicFilter(Protocol):
-    """Checks what depends on the pods that run on the node."""
+    """A filter that depends on the pods on the node."""
 
     retry_events: ClusterEvent
 
@@ -68,7 +65,7 @@ class DynamicFilter(Protocol):
 
 
 def short_size(amount: int) -> str:
-    """Return bytes in the largest binary unit that keeps two significant digits."""
+    """Format a byte count in the largest binary unit that fits, with at most one decimal."""
     for unit, factor in (("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)):
         if amount >= factor:
             return f"{amount / factor:.1f}".rstrip("0").rstrip(".") + unit
@@ -76,6 +73,6 @@ def short_size(amount: int) -> str:
 
 
 def free_storage_bytes(node: NodeInfo, usage: NodeAllocation) -> int:
-    """Return what the node's disk has left beside the pods' requests and what is promised to volumes."""
+    """Return the node's free disk space, after the pods' requests and the space allocated to volumes."""
     promised_bytes = node.disk_bytes - node.free_volume_bytes + usage.volume_bytes
     return node.storage_bytes - promised_bytes - usage.storage_bytes

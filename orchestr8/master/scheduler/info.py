@@ -1,9 +1,8 @@
-"""Reduce Pod and Node objects to what the scheduler needs of them: small frozen structs, read once.
+"""Small frozen summaries of Pod and Node objects, with only the fields that the scheduler needs.
 
-Pods that ask for the same thing on behalf of the same owner are one ``PodFamily``. What a family asks of a node apart
-from capacity (labels, tolerations, images) is its ``NodeRequirements``. Both are shared by identity, so that a score
-cached for one pod of a template serves all of them. ``NodeAllocation`` is the sum of what the pods of one node take, as
-a value: adding a pod makes a new one.
+Pods with the same owner and the same requests form a ``PodFamily``. A family's constraints other than capacity (labels,
+tolerations, images) are its ``NodeRequirements``. Both are shared by identity, so a score cached for one pod of a
+template serves all of them. ``NodeAllocation`` is the immutable sum of the requests of a node's pods.
 """
 
 from __future__ import annotations
@@ -33,34 +32,34 @@ from orchestr8.master.scheduler.pod_requests import PodRequests, resource_amount
 
 _PLAIN_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage", "pods"})
 SCHEDULER_NAMES = (None, "", "default-scheduler")
-# A pod that asks for nothing still takes something: scores (never filters) count at least this much for it.
+# A pod without requests still uses resources, so scores (but never filters) assume these amounts.
 SCORED_CPU_MILLIS = 100
 SCORED_MEMORY_BYTES = 200 * 1024 * 1024
-CsiVolume = tuple[str, str]  # the driver, and what tells the volume from its others
+CsiVolume = tuple[str, str]  # the driver, and the volume's identifier within it
 SchedulingOrder = tuple[int, bool, int, str, str]
 
 
 class UnboundClaim(msgspec.Struct, frozen=True):
-    """Describes how a claim without a volume can get one.
+    """The ways in which an unbound claim can get a volume.
 
-    ``existing_volumes``: for each free volume that would do, the terms of the nodes that reach it (None: every node).
-    ``new_volume_bytes``: the size of a new one on the pod's node (0: none can be made), where ``topologies`` allow it.
-    ``is_provisioned_externally``: another program makes one there, which takes nothing of the node's disk for volumes.
-    ``nodes_with_room``: where that program has room for it, if it tells.
+    ``existing_volumes``: the node selector terms of each matching free volume, or None for any node.
+    ``new_volume_bytes``: the size of a new local volume, subject to ``topologies``, or 0 if none can be provisioned.
+    ``is_provisioned_externally``: an external provisioner creates the volume, which does not use the node's disk.
+    ``nodes_with_capacity``: the nodes for which that provisioner has capacity, if it publishes this.
     """
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
     new_volume_bytes: int = 0
     is_provisioned_externally: bool = False
     topologies: tuple[TopologySelectorTerm, ...] = ()
-    nodes_with_room: tuple[Selector, ...] | None = None
+    nodes_with_capacity: tuple[Selector, ...] | None = None
 
 
 class VolumeRequirements(msgspec.Struct, frozen=True):
-    """Holds what a pod's claims require of a node.
+    """The requirements that a pod's claims place on a node.
 
-    ``blockers``: why no node will do now. ``volume_node_terms``: for each volume, the terms of which one must match.
-    ``required_drivers``: those of ``csi_volumes`` that the node must have.
+    ``blockers``: reasons why no node is currently feasible. ``volume_node_terms``: for each volume, terms of which one
+    must match. ``required_drivers``: the drivers of ``csi_volumes`` that must be installed on the node.
     """
 
     blockers: tuple[str, ...] = ()
@@ -74,9 +73,9 @@ NO_VOLUME_REQUIREMENTS = VolumeRequirements()
 
 
 class NodeRequirements:
-    """Holds what a family requires of a node whatever runs there.
+    """A family's requirements on a node that do not depend on the node's pods.
 
-    Compared by identity: families.py shares equal ones.
+    Compared by identity, because families.py interns equal values.
     """
 
     __slots__ = (
@@ -107,7 +106,7 @@ class NodeRequirements:
 
 
 class DeviceRefusal(msgspec.Struct, frozen=True):
-    """Says why a pod's ResourceClaims do not allow a node, in the words of a ``FilterResult``."""
+    """The reason why a node cannot satisfy a pod's ResourceClaims, with the fields of a ``FilterResult``."""
 
     detail: str
     summary: str
@@ -115,16 +114,16 @@ class DeviceRefusal(msgspec.Struct, frozen=True):
 
 
 class DeviceClaims(Protocol):
-    """Answers for the ResourceClaims of one waiting pod (devices/)."""
+    """Device allocation for the ResourceClaims of one pending pod, implemented in devices/."""
 
     def refusal(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> DeviceRefusal | None: ...
     def step(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> TransactionStep: ...
 
 
 class PodFamily:
-    """Groups pods that the scheduler cannot tell apart: the same owner, requirements and requests.
+    """A group of pods that are equivalent for scheduling: they have the same owner, requirements and requests.
 
-    Compared by identity, as ``NodeRequirements``. A waiting pod with ``devices`` is a family of its own.
+    Compared by identity, like ``NodeRequirements``. A pending pod with ``devices`` has its own family.
     """
 
     __slots__ = ("__weakref__", "devices", "owner", "requests", "requirements")
@@ -139,12 +138,12 @@ class PodFamily:
 
 
 class PodInfo(msgspec.Struct, frozen=True):
-    """Holds what the scheduler needs of one pod.
+    """The scheduler's summary of one pod.
 
-    ``created_seconds``: since the epoch. ``is_pending``: it waits for this scheduler. ``occupies_node``: it is bound
-    and not finished. ``is_terminating``: it is being deleted. ``may_preempt``: its preemptionPolicy allows that.
-    ``nominated_node``: the node that makes room for it. ``constraints``: what it asks of other pods, which know it by
-    its ``labels``.
+    ``created_seconds``: Unix time. ``is_pending``: it is waiting for this scheduler. ``occupies_node``: it is bound and
+    has not finished. ``may_preempt``: its preemptionPolicy allows preemption. ``nominated_node``: the node on which
+    pods are preempted for it. ``constraints``: its inter-pod constraints. ``labels``: matched by other pods'
+    constraints.
     """
 
     namespace: str
@@ -169,17 +168,16 @@ class PodInfo(msgspec.Struct, frozen=True):
 
     @property
     def order(self) -> SchedulingOrder:
-        """Return the sort key: by priority, then those with a nominated node, then by age; the name only settles
-        ties."""
+        """Return the sort key: priority, then nominated pods first, then age, then name."""
         return (-self.priority, not self.nominated_node, self.created_seconds, self.namespace, self.name)
 
 
 class NodeInfo(msgspec.Struct, frozen=True, eq=False):
-    """Holds one Node object as filters and scores read it.
+    """The scheduler's summary of one node.
 
-    A changed node has a new ``NodeInfo``: its identity stands for its generation. ``is_unrestricted``: ready, not
-    cordoned and without taints, as nearly all nodes are nearly always. ``disk_bytes``: what the disk has for volumes,
-    of which ``free_volume_bytes`` are not promised to any yet. ``volume_limits``: by CSI driver of the node.
+    A changed node gets a new ``NodeInfo``, so identity serves as its version. ``is_unrestricted``: ready, uncordoned
+    and untainted, which is the common case. ``disk_bytes``: the disk capacity for volumes, of which
+    ``free_volume_bytes`` are unallocated. ``volume_limits``: per CSI driver on the node.
     """
 
     name: str
@@ -203,9 +201,9 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
 
 
 class NodeAllocation(msgspec.Struct, frozen=True):
-    """Sums what the pods on one node take.
+    """The total requests of the pods on one node.
 
-    The ``scored`` sums count a minimum for pods that request nothing.
+    The ``scored`` totals use default amounts for pods without requests.
     """
 
     cpu_millis: int = 0
@@ -218,17 +216,17 @@ class NodeAllocation(msgspec.Struct, frozen=True):
     ports: tuple[HostPort, ...] = ()
     owners: dict[str, int] = {}
     volume_bytes: int = 0
-    csi_volumes: tuple[CsiVolume, ...] = ()  # once for each pod that has it
+    csi_volumes: tuple[CsiVolume, ...] = ()  # one entry per pod that uses the volume
 
     def plus(self, family: PodFamily) -> NodeAllocation:
         requests = family.requests
         return self._changed(family, 1, self.ports + requests.ports if requests.ports else self.ports)
 
     def minus(self, family: PodFamily) -> NodeAllocation:
-        left = list(self.ports)
+        remaining = list(self.ports)
         for port in family.requests.ports:
-            left.remove(port)
-        return self._changed(family, -1, tuple(left))
+            remaining.remove(port)
+        return self._changed(family, -1, tuple(remaining))
 
     def _changed(self, family: PodFamily, sign: int, ports: tuple[HostPort, ...]) -> NodeAllocation:
         requests = family.requests
@@ -262,10 +260,10 @@ NOTHING_ALLOCATED = NodeAllocation()
 
 
 def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | None = None) -> NodeInfo:
-    """Return the node's ``NodeInfo``; what the node does not report, it does not have.
+    """Return the node's ``NodeInfo``. Resources that the node does not report count as zero.
 
-    ``promised_bytes``: what of its disk is promised to volumes. ``claimed``: how many units of its extended
-    resources belong to ResourceClaims.
+    ``promised_bytes``: the disk space allocated to volumes. ``claimed``: the units of each extended resource that are
+    allocated to ResourceClaims.
     """
     allocatable, claimed = node.status.allocatable or node.status.capacity, claimed or {}
     ready = condition_status(node, "Ready")

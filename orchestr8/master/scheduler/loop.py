@@ -1,12 +1,11 @@
-"""Run the scheduler while this master leads: follow the store, decide in rounds, commit the decisions.
+"""Run the scheduler while this master is the leader: watch the store, schedule in rounds, commit the decisions.
 
-This is the only file of the scheduler that waits. It is one task: a round starts when pods are ready to be tried and
-this master has followed all changes up to its own last commit. Whatever changes meanwhile is taken up by the next
-round, which is what batches work under load. A round is small enough (``_ROUND_PODS``, ``_ROUND_RATINGS``) that the
-process stays responsive.
+This is the scheduler's only async module, and it runs as one task. A round starts when pods are ready and the cache has
+caught up with the scheduler's last commit. Changes during a round are handled by the next one, which batches work under
+load. ``_ROUND_PODS`` and ``_ROUND_RATINGS`` keep a round short enough that the process stays responsive.
 
-Every commit is a transaction that holds only while this master leads. When one does not go through it is halved until
-the decision that spoils it stands alone, and that pod is tried again on newer facts.
+A commit succeeds only while this master is still the leader. A conflicting transaction is bisected until the offending
+decision is isolated, and that pod is retried against newer state.
 """
 
 from __future__ import annotations
@@ -41,11 +40,11 @@ from orchestr8.names import NameGenerator
 from orchestr8.store.view import Change, View
 
 _ROUND_PODS = 500
-_ROUND_RATINGS = 15_000  # families times nodes looked at in one round: some 20 ms, or 100 when none of them fits
-_ROUND_COMPARISONS = 50_000  # pods times nodes in one round where pods ask something of others: some 100 ms
-_READ_AT_ONCE = 500
+_ROUND_RATINGS = 15_000  # families times nodes per round: about 20 ms, or 100 ms if none fits
+_ROUND_COMPARISONS = 50_000  # pods times nodes per round with inter-pod constraints: about 100 ms
+_READ_BATCH_SIZE = 500
 FULL_PASS_SECONDS = 30.0
-# A waiting pod's message names counts that change with every placement: it is rewritten no more often than this.
+# Minimum interval between updates of a pending pod's message, whose counts can change with every placement.
 MESSAGE_INTERVAL_SECONDS = 5.0
 _RETRY_SECONDS = 0.5
 
@@ -53,40 +52,39 @@ _log = structlog.get_logger("orchestr8.scheduler")
 
 
 class LeaderStore(protocols.StateReader, Protocol):
-    """Reads the state as ``StateReader`` does, and calls back while this master leads."""
+    """A ``StateReader`` that can also run a function while this master is the leader."""
 
     async def while_leading(self, fn: Callable[[TransactionProposer], Awaitable[None]]) -> None: ...
 
 
 async def run_scheduler(store: LeaderStore, clock: Clock, names: NameGenerator) -> None:
-    """Place pods whenever this master leads; never returns."""
+    """Schedule pods whenever this master is the leader. Never returns."""
     await store.while_leading(functools.partial(schedule_while_leading, store=store, clock=clock, names=names))
 
 
 async def schedule_while_leading(
     leadership: TransactionProposer, *, store: LeaderStore, clock: Clock, names: NameGenerator
 ) -> None:
-    """Place pods during one term of leadership, until cancelled from outside."""
+    """Schedule pods for one leadership term, until cancelled."""
     while True:
         try:
             await _Scheduler(leadership, store, clock, names, await read_cache(store.view())).run()
         except Expired:
-            _log.info("scheduler fell behind the changes and starts from the whole state")
+            _log.info("scheduler fell behind the watch; resyncing from the full state")
 
 
 async def read_cache(view: View) -> SchedulerCache:
-    """Build the cache from the state as it is now, in turns: a new leader with many pods must go on sending
-    heartbeats."""
+    """Build the cache from ``view``, yielding regularly so that a new leader keeps sending heartbeats."""
     cluster = SchedulerCache(view.revision)
     for i, stored in enumerate(in_dependency_order(view)):
         cluster.put(stored.obj)
-        if i % _READ_AT_ONCE == 0:
+        if i % _READ_BATCH_SIZE == 0:
             await trio.lowlevel.checkpoint()
     return cluster
 
 
 def next_round(queue: SchedulingQueue, cluster: SchedulerCache) -> list[PodInfo]:
-    """Take as many pods from the queue as one round may decide about."""
+    """Take one round's worth of pods from the queue."""
     nodes = max(1, len(cluster.nodes()))
     pods_max = _ROUND_PODS
     if cluster.affinity.has_constraints:
@@ -95,7 +93,7 @@ def next_round(queue: SchedulingQueue, cluster: SchedulerCache) -> list[PodInfo]
 
 
 class _Scheduler:
-    """Follows the store, decides and commits during one term of leadership."""
+    """The scheduler's state and main loop for one leadership term."""
 
     def __init__(
         self,
@@ -116,29 +114,29 @@ class _Scheduler:
         self._reported_at: dict[tuple[str, str], float] = {}
         self._to_report: dict[tuple[str, str], SchedulingDecision] = {}
         for pod in self._cluster.pending_pods():
-            self._take_in(pod)
+            self._enqueue(pod)
 
     async def run(self) -> None:
-        """Work until the store's history no longer has the next change (Expired)."""
+        """Run until the watch falls behind the store's history, which raises Expired."""
         full_pass_at = trio.current_time() + FULL_PASS_SECONDS
         async with self._store.watch(self._cluster.revision) as changes:
             while True:
                 while self._cluster.revision < self._store.revision:
-                    self._follow(await anext(changes))
+                    self._apply_changes(await anext(changes))
                 self._check_placed()
                 now = trio.current_time()
                 if now >= full_pass_at:
                     self._queue.retry_all()
                     full_pass_at = now + FULL_PASS_SECONDS
-                if self._queue or self._due(now):
-                    await self._round()
+                if self._queue or self._due_reports(now):
+                    await self._run_round()
                     continue
                 with trio.move_on_at(min(full_pass_at, self._next_due())):
-                    self._follow(await anext(changes))
+                    self._apply_changes(await anext(changes))
 
-    # -- following ------------------------------------------------------------------------------------
+    # -- Watching --
 
-    def _follow(self, changes: list[Change]) -> None:
+    def _apply_changes(self, changes: list[Change]) -> None:
         events = ClusterEvent.NONE
         for change in changes:
             if change.revision <= self._cluster.revision:
@@ -148,37 +146,39 @@ class _Scheduler:
                 key = (change.key.namespace, change.key.name)
                 pod = self._cluster.pods.get(key)
                 if pod is not None and pod.is_pending:
-                    self._take_in(pod)
+                    self._enqueue(pod)
                 else:
                     self._queue.discard(key)
                     self._reported_at.pop(key, None)
                     self._to_report.pop(key, None)
             for pod in self._cluster.take_changed_pods():
                 if pod.is_pending:
-                    self._take_in(pod)
+                    self._enqueue(pod)
         self._queue.retry_after(events)
 
-    def _take_in(self, pod: PodInfo) -> None:
+    def _enqueue(self, pod: PodInfo) -> None:
         if pod.gates:
             self._queue.discard(pod.key)
-            message = f"Scheduling is held back by the pod's gates: {', '.join(pod.gates)}"
+            message = f"Scheduling is blocked by the pod's scheduling gates: {', '.join(pod.gates)}"
             self._to_report[pod.key] = SchedulingDecision(pod, reason="SchedulingGated", message=message)
         else:
             self._queue.add(pod)
 
     def _check_placed(self) -> None:
-        """Try those again that still wait after our own commits were followed: they were not placed after all."""
+        """Requeue the pods that are still pending after the cache has caught up, because their binding did not
+        commit.
+        """
         for key in self._placed:
             pod = self._cluster.pods.get(key)
             if pod is not None and pod.is_pending:
-                self._take_in(pod)
+                self._enqueue(pod)
         self._placed = []
 
-    # -- deciding and committing ----------------------------------------------------------------------
+    # -- Scheduling and committing --
 
-    async def _round(self) -> None:
+    async def _run_round(self) -> None:
         pods = next_round(self._queue, self._cluster)
-        view = self._store.view()  # nothing is awaited until all is decided
+        view = self._store.view()  # no await until all decisions are made
         protected = functools.partial(eviction_allowance, view, self._clock.now())
         plan = schedule(pods, self._cluster, self._cursor, protected)
         self._cursor = plan.cursor
@@ -187,28 +187,28 @@ class _Scheduler:
         decisions = binding_decisions(plan, view)
         nominated = {each.pod.key: each for each in plan.nominations}
         preempting: list[SchedulingDecision] = []
-        for pod, refusal in plan.unschedulable:
-            decision = pending_decision(pod, refusal, nominated.get(pod.key))
+        for pod, failure in plan.unschedulable:
+            decision = pending_decision(pod, failure, nominated.get(pod.key))
             if decision.victims or decision.nominated_node not in ("", pod.nominated_node):
-                preempting.append(decision)  # at once, and looked at again behind the commit
+                preempting.append(decision)  # committed immediately, and requeued after the commit
                 self._to_report.pop(pod.key, None)
             else:
-                self._queue.add_unschedulable(pod, refusal.retry_events)
+                self._queue.add_unschedulable(pod, failure.retry_events)
                 self._to_report[pod.key] = decision
         decisions += preempting
         now = trio.current_time()
-        for decision in self._due(now):
+        for decision in self._due_reports(now):
             del self._to_report[decision.pod.key]
             self._reported_at[decision.pod.key] = now
             decisions.append(decision)
         committed = await self._commit(decisions)
         self._placed = [*(each.pod.key for each in plan.placements), *(each.pod.key for each in preempting)]
         if not committed:
-            late = (each for each in decisions if not each.node_name and not each.victims)
-            self._to_report = {each.pod.key: each for each in late} | self._to_report
+            unreported = (each for each in decisions if not each.node_name and not each.victims)
+            self._to_report = {each.pod.key: each for each in unreported} | self._to_report
         await trio.sleep(0 if committed else _RETRY_SECONDS)
 
-    def _due(self, now: float) -> list[SchedulingDecision]:
+    def _due_reports(self, now: float) -> list[SchedulingDecision]:
         return [decision for key, decision in self._to_report.items() if now >= self._report_at(key)][:_ROUND_PODS]
 
     def _next_due(self) -> float:
@@ -218,13 +218,13 @@ class _Scheduler:
         return self._reported_at.get(key, -math.inf) + MESSAGE_INTERVAL_SECONDS
 
     async def _commit(self, decisions: list[SchedulingDecision]) -> bool:
-        """Propose the decisions; return whether the store took them, apart from those that had become void."""
+        """Propose the decisions, and return whether all but the obsolete ones were committed."""
         view, now = self._store.view(), self._clock.now()
         reserved = ReservedVolumes()
         steps = [
-            (each, made)
+            (each, step)
             for each in decisions
-            if (made := transaction_step(each, view, now, self._names, reserved)) is not None
+            if (step := transaction_step(each, view, now, self._names, reserved)) is not None
         ]
         for batch in step_batches(steps):
             if not await self._propose(batch):
@@ -236,14 +236,14 @@ class _Scheduler:
             await self._leadership.propose(transaction(self._names.uid(), [each for _, each in batch]))
         except (Conflict, NotFound, AlreadyExists) as error:
             if len(batch) == 1:
-                _log.debug("decision overtaken", pod="/".join(batch[0][0].pod.key), error=error.message)
+                _log.debug("scheduling decision is obsolete", pod="/".join(batch[0][0].pod.key), error=error.message)
                 return True
             middle = len(batch) // 2
-            return await self._again(batch[:middle]) and await self._again(batch[middle:])
+            return await self._retry(batch[:middle]) and await self._retry(batch[middle:])
         except Orchestr8Error as error:
             _log.warning("decisions not committed", decisions=len(batch), code=error.code, error=error.message)
             return False
         return True
 
-    async def _again(self, batch: list[tuple[SchedulingDecision, TransactionStep]]) -> bool:
+    async def _retry(self, batch: list[tuple[SchedulingDecision, TransactionStep]]) -> bool:
         return await self._commit([decision for decision, _ in batch])

@@ -1,4 +1,4 @@
-"""Compute what one pod takes from a node, also while it is being resized. Pure.
+"""Compute a pod's effective resource requests, including during a resize. Pure.
 
 Source: Kubernetes, "Resource Management for Pods and Containers", "Resize CPU and Memory Resources".
 """
@@ -12,11 +12,11 @@ from orchestr8.api.pods.host_ports import HostPort, host_ports
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodStatus, ResourceRequirements
 from orchestr8.api.quantity import cpu_millis, memory_bytes
 
-_WHOLE = ""  # stands for the pod itself among its containers
+_POD_LEVEL = ""  # the container name used for pod-level resources
 
 
 class PodRequests(msgspec.Struct, frozen=True):
-    """Holds what one pod takes from a node: thousandths of a CPU, bytes, counts."""
+    """A pod's effective requests, in millicores, bytes and counts."""
 
     cpu_millis: int = 0
     memory_bytes: int = 0
@@ -27,13 +27,12 @@ class PodRequests(msgspec.Struct, frozen=True):
 
 
 def pod_requests(pod: Pod) -> PodRequests:
-    """Return the most that the pod's containers request at one time, or what it requests as a whole, plus its
-    overhead."""
+    """Return the peak requests of the pod's containers, or its pod-level requests, plus its overhead."""
     spec, allocated = pod.spec, allocated_beyond_spec(pod)
     peak = pod_resources.peak_amounts(spec, lambda container: _requests(container, allocated))
-    whole = spec.resources.requests if spec.resources is not None else {}
-    peak |= {name: resource_amount(name, whole[name]) for name in ("cpu", "memory") if name in whole}
-    peak |= {resource: amount for name, resource, amount in allocated if name == _WHOLE}
+    pod_level = spec.resources.requests if spec.resources is not None else {}
+    peak |= {name: resource_amount(name, pod_level[name]) for name in ("cpu", "memory") if name in pod_level}
+    peak |= {resource: amount for name, resource, amount in allocated if name == _POD_LEVEL}
     pod_resources.add(peak, {name: resource_amount(name, text) for name, text in spec.overhead.items()})
     return PodRequests(
         peak.pop("cpu", 0),
@@ -45,36 +44,37 @@ def pod_requests(pod: Pod) -> PodRequests:
 
 
 def allocated_beyond_spec(pod: Pod) -> tuple[tuple[str, str, int], ...]:
-    """Return what a node still sets aside for the pod beyond what its spec asks for by now, while a resize is under
-    way.
+    """Return the allocations that still exceed the spec's requests while a resize is in progress.
 
-    Each entry is (container, resource, amount); for the pod as a whole the container is "". A resize that the node can
-    never grant does not count as asked for.
+    Each entry is (container, resource, amount), with "" as the container for pod-level resources. If the resize is
+    infeasible, the allocation counts instead of the request, even if it is smaller.
     """
-    statuses: list[tuple[str, ContainerStatus | PodStatus]] = [(_WHOLE, pod.status)]
+    statuses: list[tuple[str, ContainerStatus | PodStatus]] = [(_POD_LEVEL, pod.status)]
     statuses += [(each.name, each) for each in (*pod.status.container_statuses, *pod.status.init_container_statuses)]
     if not any(status.allocated_resources for _, status in statuses):
         return ()
     containers = (*pod.spec.containers, *pod.spec.init_containers)
-    requested = {_WHOLE: _asked(pod.spec.resources)} | {each.name: _asked(each.resources) for each in containers}
+    requested = {_POD_LEVEL: _parse_requests(pod.spec.resources)} | {
+        each.name: _parse_requests(each.resources) for each in containers
+    }
     pending_reasons = [condition.reason for condition in pod.status.conditions if condition.type == "PodResizePending"]
     allocated = []
     for container, status in statuses:
-        wanted = requested.get(container, {})
+        desired = requested.get(container, {})
         actual = status.resources.requests if status.resources is not None else {}
         for name, text in status.allocated_resources.items():
             amount = max(resource_amount(name, text), resource_amount(name, actual.get(name, "0")))
-            if amount > wanted.get(name, 0) or ("Infeasible" in pending_reasons and amount != wanted.get(name, 0)):
+            if amount > desired.get(name, 0) or ("Infeasible" in pending_reasons and amount != desired.get(name, 0)):
                 allocated.append((container, name, amount))
     return tuple(allocated)
 
 
 def _requests(container: Container, allocated: tuple[tuple[str, str, int], ...]) -> dict[str, int]:
-    requests = _asked(container.resources)
+    requests = _parse_requests(container.resources)
     return requests | {resource: amount for name, resource, amount in allocated if name == container.name}
 
 
-def _asked(resources: ResourceRequirements | None) -> dict[str, int]:
+def _parse_requests(resources: ResourceRequirements | None) -> dict[str, int]:
     return (
         {name: resource_amount(name, text) for name, text in resources.requests.items()}
         if resources is not None
@@ -83,7 +83,7 @@ def _asked(resources: ResourceRequirements | None) -> dict[str, int]:
 
 
 def resource_amount(name: str, text: str) -> int:
-    """Return CPU in thousandths, all else in bytes or whole pieces; 0 for text that is no quantity."""
+    """Return CPU in millicores and other resources in bytes or units. An invalid quantity counts as 0."""
     try:
         return cpu_millis(text) if name == "cpu" else memory_bytes(text)
     except ValueError:

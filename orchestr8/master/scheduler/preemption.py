@@ -1,9 +1,9 @@
-"""Choose which pods of lower priority must leave a node so that a pod that fits nowhere fits there. Pure.
+"""Select the lower-priority pods to preempt so that an unschedulable pod fits on a node. Pure.
 
-On every node that only lacks capacity, the search first removes all pods of lower priority in thought. Then it puts
-back as many as possible: those first whose loss would break a disruption budget, then the most important ones. The node
-where the least is lost wins, and budgets are broken only where no node can do without. Pods that are terminating anyway
-cost nothing, so a pod that waits for them preempts no others.
+On each node that passes the static filters, the search simulates removing all lower-priority pods. It then adds back as
+many as possible, starting with those whose eviction would violate a disruption budget, then by priority. The node with
+the lowest cost wins, so a budget is violated only if every node requires that. Terminating pods cost nothing, so a pod
+that is waiting for them preempts no others.
 
 Source: Kubernetes, "Pod Priority and Preemption".
 """
@@ -21,14 +21,14 @@ from orchestr8.master.scheduler.cluster import UNFIT, SchedulerCache
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodFamily, PodInfo
 
-NOMINATIONS_MAX = 50  # in one round, which must stay short; the others are tried when something has left
-_ABOVE_ANY_PRIORITY = 2**31  # added to each, so that fewer pods are a smaller loss whatever their priorities
+NOMINATIONS_MAX = 50  # per round, to keep it short; other pods are retried when a pod is removed
+_ABOVE_ANY_PRIORITY = 2**31  # makes every priority positive, so that an extra victim always raises the sum
 
 
 class Nomination(msgspec.Struct, frozen=True):
-    """Says that ``node_name`` makes room for ``pod`` when ``victims`` are deleted.
+    """A nomination of ``node_name`` for ``pod``, which fits there once ``victims`` are deleted.
 
-    Without victims, those that must leave are terminating already.
+    ``victims`` is empty if the pods that must leave are already terminating.
     """
 
     pod: PodInfo
@@ -37,9 +37,10 @@ class Nomination(msgspec.Struct, frozen=True):
 
 
 class Preemption:
-    """Searches for nominations during one round.
+    """The preemption search for one round.
 
-    ``usage``: in the order of ``nodes``, read as it changes. ``evaluator``: returns what other pods mean for a pod now.
+    ``usage`` is in the order of ``nodes`` and is updated by the caller. ``evaluator`` returns a current evaluator for a
+    pod's inter-pod constraints.
     """
 
     def __init__(
@@ -58,11 +59,12 @@ class Preemption:
         self._on_node: dict[str, list[PodInfo]] | None = None
         self._lowest = 0
         self._evaluator = evaluator
-        self._hopeless: dict[tuple[PodFamily, EffectiveConstraints | None], int] = {}  # up to which priority
-        self._made = 0
+        # the highest priority for which preemption has failed
+        self._failed_priority: dict[tuple[PodFamily, EffectiveConstraints | None], int] = {}
+        self._nominations = 0
 
     def has_lower_priority_pods(self, pod: PodInfo) -> bool:
-        """Return whether any pod of lower priority is on a node."""
+        """Return whether any scheduled pod has a lower priority."""
         if self._on_node is None:
             self._on_node = {}
             for each in self._cluster.pods.values():
@@ -73,15 +75,15 @@ class Preemption:
         return pod.priority > self._lowest
 
     def nominate(self, pod: PodInfo, constraints: EffectiveConstraints | None) -> Nomination | None:
-        """Return the cheapest nomination, or None when no node can make room or the round's limit is reached.
+        """Return the cheapest nomination, or None if preemption cannot help or the round's limit is reached.
 
         ``constraints``: the constraints between this pod and others.
         """
         family = pod.family
-        if not pod.may_preempt or self._made >= NOMINATIONS_MAX or not self.has_lower_priority_pods(pod):
+        if not pod.may_preempt or self._nominations >= NOMINATIONS_MAX or not self.has_lower_priority_pods(pod):
             return None
         kind = (family, constraints)
-        if pod.priority <= self._hopeless.get(kind, -_ABOVE_ANY_PRIORITY):
+        if pod.priority <= self._failed_priority.get(kind, -_ABOVE_ANY_PRIORITY):
             return None
         evaluator = self._evaluator(pod, constraints) if constraints is not None else None
         static = self._cluster.static_scores(family.requirements)
@@ -91,8 +93,8 @@ class Preemption:
             if static.score_of(node) == UNFIT:
                 continue
 
-            def fits(left: NodeAllocation, node: NodeInfo = node) -> bool:
-                return all(each(family, node, left) for each in passes) and (
+            def fits(remaining: NodeAllocation, node: NodeInfo = node) -> bool:
+                return all(each(family, node, remaining) for each in passes) and (
                     evaluator is None or evaluator.passes(node)
                 )
 
@@ -107,10 +109,10 @@ class Preemption:
             if best is None or cost < best[0]:
                 best = (cost, node.name, victims)
         if best is None:
-            self._hopeless[kind] = pod.priority
+            self._failed_priority[kind] = pod.priority
             return None
-        self._made += 1
-        self._take(best[1], best[2])
+        self._nominations += 1
+        self._mark_victims(best[1], best[2])
         return Nomination(pod, best[1], tuple(best[2]))
 
     def _victims(
@@ -121,9 +123,10 @@ class Preemption:
         fits: Callable[[NodeAllocation], bool],
         move: Callable[[PodInfo, int], None],
     ) -> list[PodInfo] | None:
-        """Return the fewest pods found that must leave, or None when the pod would not fit even without all of them.
+        """Return a minimal set of victims, or None if the pod would not fit even without all lower-priority pods.
 
-        ``move`` tells ``fits`` that a pod left the node (-1) or is there again (1); at the end all are.
+        ``move`` updates ``fits`` when a pod is removed (-1) or added back (1). All pods are added back before
+        returning.
         """
         lower = [each for each in (self._on_node or {}).get(node_name, ()) if each.priority < pod.priority]
         for each in lower:
@@ -134,13 +137,13 @@ class Preemption:
                 move(each, 1)
             return None
         staying = sorted((each for each in lower if not each.is_terminating), key=lambda each: each.order)
-        broken = self._broken(staying)
+        violating = self._budget_violations(staying)
         victims: list[PodInfo] = []
-        for each in sorted(staying, key=lambda each: each.key not in broken):
-            back = used.plus(each.family)
+        for each in sorted(staying, key=lambda each: each.key not in violating):
+            restored = used.plus(each.family)
             move(each, 1)
-            if fits(back):
-                used = back
+            if fits(restored):
+                used = restored
             else:
                 move(each, -1)
                 victims.append(each)
@@ -149,35 +152,36 @@ class Preemption:
         return victims
 
     def _cost(self, victims: Sequence[PodInfo]) -> tuple[int, ...]:
-        """Rank a loss: budgets broken, the highest priority lost, the sum of priorities; of equals the youngest."""
+        """Return the cost: budget violations, highest victim priority, sum of priorities, then victim age."""
         priorities = [each.priority + _ABOVE_ANY_PRIORITY for each in victims]
         top = max(priorities, default=0)
         oldest = min(
             (each.created_seconds for each in victims if each.priority + _ABOVE_ANY_PRIORITY == top), default=0
         )
-        return (len(self._broken(victims)), top, sum(priorities), -oldest)
+        return (len(self._budget_violations(victims)), top, sum(priorities), -oldest)
 
-    def _broken(self, pods: Sequence[PodInfo]) -> set[tuple[str, str]]:
-        """Return the pods whose budgets do not allow their loss, if ``pods`` leave in this order."""
+    def _budget_violations(self, pods: Sequence[PodInfo]) -> set[tuple[str, str]]:
+        """Return the pods whose eviction would violate a budget, if ``pods`` are evicted in this order."""
         if self._protection is None:
             self._protection = self._read_protection()
         allowed = dict(self._protection.evictions_allowed)
-        broken: set[tuple[str, str]] = set()
+        violating: set[tuple[str, str]] = set()
         for each in pods:
             for budget in self._protection.budgets_of_pod.get(each.key, ()):
                 allowed[budget] -= 1
                 if allowed[budget] < 0:
-                    broken.add(each.key)
-        return broken
+                    violating.add(each.key)
+        return violating
 
-    def _take(self, node_name: str, victims: Sequence[PodInfo]) -> None:
-        """Mark the victims as terminating: for the next pod of this round they cost nothing, and their budgets are
-        spent."""
+    def _mark_victims(self, node_name: str, victims: Sequence[PodInfo]) -> None:
+        """Mark the victims as terminating and charge their budgets, so that they cost nothing for this round's next
+        pod.
+        """
         victim_keys = {each.key for each in victims}
-        pods_there = (self._on_node or {}).get(node_name, [])
-        pods_there[:] = [
+        node_pods = (self._on_node or {}).get(node_name, [])
+        node_pods[:] = [
             msgspec.structs.replace(each, is_terminating=True) if each.key in victim_keys else each
-            for each in pods_there
+            for each in node_pods
         ]
         if self._protection is not None:
             for each in victims:

@@ -1,11 +1,10 @@
-"""Decide which pods to try next: by priority and age. Pure bookkeeping.
+"""The scheduling queue, which orders pending pods by priority and age. Pure.
 
-A pod is either ready to be tried, or unschedulable until one of the events that its failed filters named.
-``retry_after`` moves the pods that an event may help; ``retry_all`` is the slow full pass that makes up for any mistake
-in that reasoning.
+A pod is either ready, or unschedulable until one of its failed filters' retry events occurs. ``retry_after`` requeues
+the pods that an event may help. ``retry_all`` is the periodic fallback in case a retry event is missed.
 
-Pods of one family are one unit of work, so ``pop`` bounds both pods and families. A pod with ResourceClaims is the last
-of its round: the next pod must see which devices it took.
+The pods of one family are one unit of work, so ``pop`` limits both pods and families. A pod with ResourceClaims ends
+its round, because the next pod must see which devices it was allocated.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _Key = tuple[str, str]
 
 
 class SchedulingQueue:
-    """Holds pending pods: the ready ones in order, the unschedulable ones with the events that may help them."""
+    """Pending pods: the ready ones in order, and the unschedulable ones with their retry events."""
 
     def __init__(self) -> None:
         self._ready: dict[_Key, PodInfo] = {}
@@ -27,13 +26,13 @@ class SchedulingQueue:
         self._parked: dict[_Key, tuple[PodInfo, ClusterEvent]] = {}
 
     def __len__(self) -> int:
-        """Return the number of pods that are ready to be tried."""
+        """Return the number of ready pods."""
         return len(self._ready)
 
     def add(self, pod: PodInfo) -> None:
-        """Add a pod that waits as of now. An unschedulable pod that asks for the same as before stays unschedulable."""
+        """Add or update a pending pod. An unschedulable pod stays unschedulable if its requirements are unchanged."""
         unschedulable = self._parked.get(pod.key)
-        if unschedulable is not None and _asks_the_same(unschedulable[0], pod):
+        if unschedulable is not None and _has_same_requirements(unschedulable[0], pod):
             self._parked[pod.key] = (pod, unschedulable[1])
             return
         self._parked.pop(pod.key, None)
@@ -47,12 +46,12 @@ class SchedulingQueue:
         self._parked.pop(key, None)
 
     def add_unschedulable(self, pod: PodInfo, events: ClusterEvent) -> None:
-        """Set aside a pod that fits nowhere now."""
+        """Park a pod that fits nowhere until one of ``events`` occurs."""
         self._ready.pop(pod.key, None)
         self._parked[pod.key] = (pod, events)
 
     def retry_after(self, events: ClusterEvent) -> None:
-        """Make the unschedulable pods ready that one of these events may help."""
+        """Requeue the unschedulable pods that one of these events may help."""
         for pod, helped_by in list(self._parked.values()) if events else ():
             if helped_by & events:
                 del self._parked[pod.key]
@@ -62,7 +61,9 @@ class SchedulingQueue:
         self.retry_after(ClusterEvent.ANY)
 
     def pop(self, pods_max: int, families_max: int) -> list[PodInfo]:
-        """Remove and return the pods to try now, best first; they come back by ``add`` or ``add_unschedulable``."""
+        """Remove and return the next pods to schedule, in order. Put them back with ``add`` or
+        ``add_unschedulable``.
+        """
         taken: list[PodInfo] = []
         families: set[PodFamily] = set()
         while self._heap and len(taken) < pods_max:
@@ -82,5 +83,5 @@ class SchedulingQueue:
         return taken
 
 
-def _asks_the_same(one: PodInfo, other: PodInfo) -> bool:
+def _has_same_requirements(one: PodInfo, other: PodInfo) -> bool:
     return one.uid == other.uid and one.family is other.family and one.labels == other.labels

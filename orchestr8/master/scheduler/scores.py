@@ -1,10 +1,10 @@
-"""Rate how well a pod is placed on a node: each score gives 0 to 10,000 (hundredths of Kubernetes' 0 to 100).
+"""Scores that rank the feasible nodes for a pod, each from 0 to 10,000 (Kubernetes' 0 to 100, in hundredths).
 
-Ratings are whole numbers, so that the fast search and the slow one agree to the last digit. Every rating depends on the
-one node alone (never on the best of the others), so that placing a pod changes the rating of one node only. The one
-exception, the spread over zones, is added when zones are compared (``zone_rating``).
+Scores are integers, so that the fast search and the slow one agree exactly. Each score depends only on its own node, so
+placing a pod changes only one node's score. The exception is the zone spread, which is added when zones are compared
+(``zone_rating``).
 
-Source: kube-scheduler's default plugins and weights; the ratings here are absolute instead of normalised over nodes.
+Source: kube-scheduler's default plugins and weights. Scores here are absolute instead of normalised across nodes.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from orchestr8.master.scheduler.info import (
 )
 
 MAX_RATING = 10_000
-ZONE_WEIGHT = 4  # twice that of the spread over nodes: losing a zone costs more
+ZONE_WEIGHT = 4  # twice the weight of the node spread, because losing a zone costs more
 _MIB = 1 << 20
-_IMAGE_FLOOR_BYTES = 23 * _MIB  # a smaller image costs nothing worth steering by
-_IMAGE_CEILING_BYTES = 1_000 * _MIB  # per container; a larger one counts like this
+_IMAGE_FLOOR_BYTES = 23 * _MIB  # smaller images are too cheap to pull to affect placement
+_IMAGE_CEILING_BYTES = 1_000 * _MIB  # per container; larger images are capped at this size
 
 
 class StaticScore(Protocol):
-    """Rates what depends on the node's own object alone.
+    """A score that depends only on the Node object.
 
-    ``unrestricted_rating``: the rating of every unrestricted node (info.py); None: it must be asked.
+    ``unrestricted_rating``: the constant score of every unrestricted node (info.py), or None if it must be computed.
     """
 
     name: str
@@ -43,7 +43,7 @@ class StaticScore(Protocol):
 
 
 class DynamicScore(Protocol):
-    """Rates what depends on the pods that run on the node."""
+    """A score that depends on the pods on the node."""
 
     name: str
     weight: int
@@ -53,7 +53,7 @@ class DynamicScore(Protocol):
 
 
 class NodeAffinityScore:
-    """Prefers nodes that meet the greater share of the weights of preferred node affinity terms."""
+    """Score by the share of the preferred node affinity weights that the node matches."""
 
     name = "affinity"
     weight = 2
@@ -63,18 +63,18 @@ class NodeAffinityScore:
         return bool(requirements.preferred_terms)
 
     def rate(self, requirements: NodeRequirements, node: NodeInfo) -> int:
-        met = total = 0
+        matched = total = 0
         for term in requirements.preferred_terms:
             total += term.weight
             # An empty preferred term matches every node (an empty required term matches none).
             empty = not term.preference.match_expressions and not term.preference.match_fields
             if empty or term_matches(term.preference, node):
-                met += term.weight
-        return MAX_RATING * met // total if total else 0
+                matched += term.weight
+        return MAX_RATING * matched // total if total else 0
 
 
 class TaintTolerationScore:
-    """Prefers nodes with fewer untolerated PreferNoSchedule taints: full, a half, a third ..."""
+    """Score of 1 / (1 + n) for n untolerated PreferNoSchedule taints."""
 
     name = "taints"
     weight = 3
@@ -84,16 +84,16 @@ class TaintTolerationScore:
         return True
 
     def rate(self, requirements: NodeRequirements, node: NodeInfo) -> int:
-        against = sum(
+        untolerated = sum(
             1
             for taint in node.taints
             if taint.effect == "PreferNoSchedule" and not tolerates(requirements.tolerations, taint)
         )
-        return MAX_RATING // (1 + against)
+        return MAX_RATING // (1 + untolerated)
 
 
 class ImageLocalityScore:
-    """Prefers nodes that have more of the pod's images already, by size."""
+    """Score by the total size of the pod's images that the node already has."""
 
     name = "image"
     weight = 1
@@ -113,10 +113,10 @@ class ImageLocalityScore:
 
 
 class LeastAllocatedScore:
-    """Prefers nodes with the greater free share of the scarcer of CPU and memory after the pod is placed.
+    """Score by the free share of CPU or memory, whichever is scarcer, after placing the pod.
 
-    This is the sum of Kubernetes' least-allocated and balanced-allocation scores in one: with used shares c and m, (1 -
-    (c + m) / 2) + (1 - |c - m| / 2) = 2 - max(c, m).
+    This combines Kubernetes' least-allocated and balanced-allocation scores. With used shares c and m,
+    `(1 - (c + m) / 2) + (1 - |c - m| / 2)` equals `2 - max(c, m)`.
     """
 
     name = "free"
@@ -137,7 +137,7 @@ class LeastAllocatedScore:
 
 
 class ControllerSpreadScore:
-    """Prefers nodes with fewer pods of the same controller: full, a half, a third ..."""
+    """Score of 1 / (1 + n) for n pods of the same controller on the node."""
 
     name = "spread"
     weight = 2
@@ -150,7 +150,7 @@ class ControllerSpreadScore:
 
 
 def zone_rating(pods_in_zone: int, fewest_in_a_zone: int) -> int:
-    """Rate a zone by how far it is ahead of the one with the fewest pods of the controller."""
+    """Score a zone by how many more of the controller's pods it has than the emptiest zone."""
     return MAX_RATING // (1 + pods_in_zone - fewest_in_a_zone)
 
 

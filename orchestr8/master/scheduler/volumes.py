@@ -1,9 +1,9 @@
-"""Decide which nodes a pod's claims allow. Pure.
+"""Determine which nodes can satisfy a pod's PersistentVolumeClaims. Pure.
 
-The index of claims, volumes and storage classes is updated change by change, like the rest of the cache; a change tells
-which pods it may concern and whether the promised bytes of any node moved. Pods without claims cost one look at their
-volumes. The filters ask whether a node reaches the pod's volumes, or can hold those that are to be made; their messages
-are worded like kube-scheduler's.
+The index of claims, volumes and storage classes is updated incrementally, like the rest of the cache. Each update
+returns the affected pods and whether any node's allocated bytes changed. Pods without claims cost only a scan of their
+volumes. The filters check that a node can access the pod's volumes and has space for new ones. Their messages follow
+kube-scheduler's.
 
 Source: Kubernetes, "Volume Binding Mode" and "Access Modes".
 """
@@ -36,12 +36,12 @@ from orchestr8.master.scheduler.info import (
 from orchestr8.store.command import Key
 
 STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")
-_NO_ROOM = "node(s) did not have enough free storage"
+_INSUFFICIENT_STORAGE = "node(s) did not have enough free storage"
 _Name = tuple[str, str]  # namespace, name
 
 
 class VolumeIndex:
-    """Knows which volume serves which claim, and which pods use it."""
+    """Index of claims, their volumes and the pods that use them."""
 
     def __init__(self) -> None:
         self._claims: dict[_Name, PersistentVolumeClaim] = {}
@@ -49,26 +49,29 @@ class VolumeIndex:
         self._classes: dict[str, StorageClass] = {}
         self._csi = CsiIndex()
         self._pods: dict[_Name, Pod] = {}
-        self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that name it
+        self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that reference it
         self._on_disk: Counter[str] = Counter()  # hostname -> bytes of its volumes
-        self._chosen: Counter[str] = Counter()  # node -> bytes of claims that wait for a volume there
+        self._awaiting_provisioning: Counter[str] = Counter()  # node -> bytes of claims awaiting provisioning there
 
     def promised_bytes(self, node: str, hostname: str) -> int:
-        return self._on_disk[hostname] + self._chosen[node]
+        return self._on_disk[hostname] + self._awaiting_provisioning[node]
 
     def apply(self, key: Key, obj: Object | None) -> tuple[list[Pod], bool]:
-        """Apply a change, where ``obj`` None means deleted.
+        """Apply a change; ``obj`` None means deleted.
 
-        Return the pods that it may concern, and whether what nodes have promised has changed.
+        Return the pods that it may affect, and whether any node's allocated bytes changed.
         """
-        before = (Counter(self._on_disk), Counter(self._chosen))
-        concerned = [*self._concerned(key)]
+        before = (Counter(self._on_disk), Counter(self._awaiting_provisioning))
+        affected = [*self._affected_pods(key)]
         self._store(key, obj)
-        concerned += self._concerned(key)
-        return list({_name(pod): pod for pod in concerned}.values()), before != (self._on_disk, self._chosen)
+        affected += self._affected_pods(key)
+        return list({_name(pod): pod for pod in affected}.values()), before != (
+            self._on_disk,
+            self._awaiting_provisioning,
+        )
 
     def put_pod(self, pod: Pod) -> list[Pod]:
-        """Add a pod; return the pods that share a claim with it which only one may use."""
+        """Add a pod, and return the other pods that reference one of its ReadWriteOncePod claims."""
         uses = claims_of(pod)
         if not uses:
             return []
@@ -78,7 +81,7 @@ class VolumeIndex:
         return self._rivals(pod, uses)
 
     def remove_pod(self, namespace: str, name: str) -> list[Pod]:
-        """Remove a pod; return the same as ``put_pod``."""
+        """Remove a pod, and return the other pods that reference one of its ReadWriteOncePod claims."""
         pod = self._pods.pop((namespace, name), None)
         if pod is None:
             return []
@@ -94,30 +97,30 @@ class VolumeIndex:
         uses = claims_of(pod)
         if not uses:
             return NO_VOLUME_REQUIREMENTS
-        holds: list[str] = []
-        reach: list[tuple[NodeSelectorTerm, ...]] = []
+        blockers: list[str] = []
+        node_terms: list[tuple[NodeSelectorTerm, ...]] = []
         unbound_claims: list[UnboundClaim] = []
         for use in uses:
-            match self._ask(pod, use):
-                case str() as hold:
-                    holds.append(hold)
+            match self._claim_requirement(pod, use):
+                case str() as blocker:
+                    blockers.append(blocker)
                 case UnboundClaim() as unbound_claim:
                     unbound_claims.append(unbound_claim)
                 case tuple() as terms:
-                    reach.append(terms)
+                    node_terms.append(terms)
         csi_volumes = sorted({volume for use in uses if (volume := self._csi_volume(pod, use)) is not None})
         required = dict.fromkeys(driver for driver, _ in csi_volumes if self._csi.must_be_on_node(driver))
         return VolumeRequirements(
-            tuple(holds), tuple(reach), tuple(unbound_claims), tuple(csi_volumes), tuple(required)
+            tuple(blockers), tuple(node_terms), tuple(unbound_claims), tuple(csi_volumes), tuple(required)
         )
 
-    # -- one claim of one pod ---------------------------------------------------------------------------------
+    # -- Requirements of one claim --
 
-    def _ask(self, pod: Pod, use: ClaimUse) -> str | UnboundClaim | tuple[NodeSelectorTerm, ...] | None:
-        """Return what one claim requires.
+    def _claim_requirement(self, pod: Pod, use: ClaimUse) -> str | UnboundClaim | tuple[NodeSelectorTerm, ...] | None:
+        """Return the requirement of one claim.
 
-        A string says why it holds the pod back, an ``UnboundClaim`` what there is to choose, and terms where its volume
-        is; None: its volume is reached from everywhere.
+        A string is the reason why it blocks the pod. An ``UnboundClaim`` lists its options. Terms select the nodes that
+        can access its volume. None means that every node can.
         """
         name = (pod.metadata.namespace, use.claim)
         claim = self._claims.get(name)
@@ -131,16 +134,16 @@ class VolumeIndex:
         if "ReadWriteOncePod" in claim.spec.access_modes and self._is_taken(name, pod):
             return f'ReadWriteOncePod persistentvolumeclaim "{use.claim}" is in use by another pod'
         if claim.spec.volume_name:
-            return self._bound(claim, claim.spec.volume_name)
-        chosen = self._classes.get(class_of(claim) or "")
-        if not rules.waits_for_pod(chosen):
+            return self._bound_requirement(claim, claim.spec.volume_name)
+        storage_class = self._classes.get(class_of(claim) or "")
+        if not rules.waits_for_pod(storage_class):
             return "pod has unbound immediate PersistentVolumeClaims"
         if node := rules.selected_node(claim):
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return (NodeSelectorTerm(match_fields=(on_node,)),)
-        return self._unbound_claim(claim, chosen)
+        return self._unbound_claim(claim, storage_class)
 
-    def _bound(self, claim: PersistentVolumeClaim, name: str) -> str | tuple[NodeSelectorTerm, ...] | None:
+    def _bound_requirement(self, claim: PersistentVolumeClaim, name: str) -> str | tuple[NodeSelectorTerm, ...] | None:
         volume = self._volumes.get(name)
         if volume is None:
             return f'persistentvolumeclaim "{claim.metadata.name}" bound to non-existent persistentvolume "{name}"'
@@ -150,34 +153,34 @@ class VolumeIndex:
             return f'the data of persistentvolumeclaim "{claim.metadata.name}" is being moved or restored'
         return rules.node_terms(volume)
 
-    def _unbound_claim(self, claim: PersistentVolumeClaim, chosen: StorageClass | None) -> UnboundClaim:
+    def _unbound_claim(self, claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> UnboundClaim:
         free = [volume for volume in self._volumes.values() if rules.satisfies(volume, claim)]
         free.sort(key=lambda volume: (rules.capacity_bytes(volume), volume.metadata.name))
-        makes = chosen is not None and rules.is_local(chosen) and claim.spec.selector is None
+        can_provision = storage_class is not None and rules.is_local(storage_class) and claim.spec.selector is None
         return UnboundClaim(
             existing_volumes=tuple(map(rules.node_terms, free)),
-            new_volume_bytes=rules.requested_bytes(claim) if makes else 0,
-            is_provisioned_externally=rules.has_external_provisioner(chosen),
-            topologies=chosen.allowed_topologies if chosen is not None else (),
-            nodes_with_room=self._csi.nodes_with_room(chosen, rules.requested_bytes(claim)),
+            new_volume_bytes=rules.requested_bytes(claim) if can_provision else 0,
+            is_provisioned_externally=rules.has_external_provisioner(storage_class),
+            topologies=storage_class.allowed_topologies if storage_class is not None else (),
+            nodes_with_capacity=self._csi.nodes_with_capacity(storage_class, rules.requested_bytes(claim)),
         )
 
     def _csi_volume(self, pod: Pod, use: ClaimUse) -> CsiVolume | None:
-        """Return the volume of a CSI driver that the claim has, or may get."""
+        """Return the CSI volume that the claim is bound to or will be provisioned with."""
         claim = self._claims.get((pod.metadata.namespace, use.claim))
         if claim is None:
             return None
         if (volume := self._volumes.get(claim.spec.volume_name or "")) is not None:
             source = volume.spec.csi
             return (str(source.get("driver")), str(source.get("volumeHandle"))) if source else None
-        chosen = self._classes.get(class_of(claim) or "")
-        if chosen is None or not rules.has_external_provisioner(chosen):
+        storage_class = self._classes.get(class_of(claim) or "")
+        if storage_class is None or not rules.has_external_provisioner(storage_class):
             return None
-        return (chosen.provisioner, f"for claim {pod.metadata.namespace}/{use.claim}")
+        return (storage_class.provisioner, f"for claim {pod.metadata.namespace}/{use.claim}")
 
     def _is_taken(self, claim: _Name, pod: Pod) -> bool:
         others = (self._pods[user] for user in self._users.get(claim, ()) if user != _name(pod))
-        return any(_runs(other) for other in others)
+        return any(_is_running(other) for other in others)
 
     def _rivals(self, pod: Pod, uses: Iterable[ClaimUse]) -> list[Pod]:
         rivals: dict[_Name, None] = {}
@@ -188,9 +191,9 @@ class VolumeIndex:
                 rivals |= dict.fromkeys(user for user in self._users.get(name, ()) if user != _name(pod))
         return [self._pods[user] for user in rivals]
 
-    # -- following --------------------------------------------------------------------------------------------
+    # -- Index maintenance --
 
-    def _concerned(self, key: Key) -> Iterator[Pod]:
+    def _affected_pods(self, key: Key) -> Iterator[Pod]:
         if key.kind == "PersistentVolumeClaim":
             yield from (self._pods[user] for user in self._users.get((key.namespace, key.name), ()))
             return
@@ -199,7 +202,7 @@ class VolumeIndex:
         if reference is not None:
             users = self._users.get((reference.namespace or "", reference.name or ""), {})
             yield from (self._pods[user] for user in users)
-        else:  # a free volume, a class or a driver's room: whoever is not placed yet may like it
+        else:  # a free volume, a class or a driver's capacity can affect any unscheduled pod
             yield from (pod for pod in self._pods.values() if not pod.spec.node_name)
 
     def _store(self, key: Key, obj: Object | None) -> None:
@@ -227,10 +230,10 @@ class VolumeIndex:
             if storage.is_ours(obj):
                 self._on_disk[storage.node_of(obj)] += sign * rules.capacity_bytes(obj)
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
-            self._chosen[node] += sign * rules.requested_bytes(obj)
+            self._awaiting_provisioning[node] += sign * rules.requested_bytes(obj)
 
 
-def _runs(pod: Pod) -> bool:
+def _is_running(pod: Pod) -> bool:
     return bool(pod.spec.node_name) and not pod.has_finished
 
 
@@ -239,7 +242,7 @@ def _name(pod: Pod) -> _Name:
 
 
 class VolumeClaimsFilter:
-    """Requires that every claim of the pod exists, and either has a volume or waits for the pod's node."""
+    """Filter that requires every claim to exist and to be either bound or waiting for its first consumer."""
 
     retry_events = ClusterEvent.VOLUMES | ClusterEvent.POD_REMOVED
     passes_unrestricted = False
@@ -252,12 +255,13 @@ class VolumeClaimsFilter:
 
     def inspect(self, requirements: NodeRequirements, node: NodeInfo) -> tuple[FilterResult, ...]:
         return tuple(
-            FilterResult("claims", False, hold, hold, f"not so: {hold}") for hold in requirements.volumes.blockers[:1]
+            FilterResult("claims", False, blocker, blocker, f"this were resolved: {blocker}")
+            for blocker in requirements.volumes.blockers[:1]
         )
 
 
 class VolumeNodeAffinityFilter:
-    """Requires that the node reaches every volume of the pod's claims, and one for each claim that has none yet."""
+    """Filter that requires the node to have access to every bound volume, and a volume for every unbound claim."""
 
     retry_events = ClusterEvent.VOLUMES | ClusterEvent.NODE_LABELS
     passes_unrestricted = False
@@ -268,7 +272,8 @@ class VolumeNodeAffinityFilter:
     def passes(self, requirements: NodeRequirements, node: NodeInfo) -> bool:
         volumes = requirements.volumes
         return all(any(term_matches(term, node) for term in terms) for terms in volumes.volume_node_terms) and all(
-            _has_existing(unbound_claim, node) or (_may_make(unbound_claim, node) and _has_room(unbound_claim, node))
+            _has_existing(unbound_claim, node)
+            or (_can_provision(unbound_claim, node) and _has_capacity(unbound_claim, node))
             for unbound_claim in volumes.unbound_claims
         )
 
@@ -278,15 +283,15 @@ class VolumeNodeAffinityFilter:
         if not all(any(term_matches(term, node) for term in terms) for terms in requirements.volumes.volume_node_terms):
             remedy = f"the pod's data were on {node.name} (orchestr8 volume move)"
             return (FilterResult("volumes", False, "elsewhere", "node(s) had volume node affinity conflict", remedy),)
-        if all(_has_existing(each, node) or _may_make(each, node) for each in requirements.volumes.unbound_claims):
-            remedy = f"the storage class had room for {node.name} (kubectl get csistoragecapacities -A)"
-            return (FilterResult("volumes", False, "no room", _NO_ROOM, remedy),)
+        if all(_has_existing(each, node) or _can_provision(each, node) for each in requirements.volumes.unbound_claims):
+            remedy = f"the storage class had capacity for {node.name} (kubectl get csistoragecapacities -A)"
+            return (FilterResult("volumes", False, "no capacity", _INSUFFICIENT_STORAGE, remedy),)
         summary = "node(s) didn't find available persistent volumes to bind"
-        return (FilterResult("volumes", False, "none to bind", summary, f"a volume that fits were on {node.name}"),)
+        return (FilterResult("volumes", False, "none to bind", summary, f"a matching volume existed on {node.name}"),)
 
 
 class VolumeCapacityFilter:
-    """Requires disk space for the volumes that are to be made, beside all that is promised already."""
+    """Filter that requires enough unallocated disk space for the volumes to be provisioned."""
 
     retry_events = ClusterEvent.VOLUMES | ClusterEvent.NODE_CAPACITY | ClusterEvent.POD_REMOVED
 
@@ -294,19 +299,25 @@ class VolumeCapacityFilter:
         return family.requests.volume_bytes > 0
 
     def passes(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> bool:
-        return _fresh_bytes(family, node) <= _free_bytes(family, node, usage)
+        return _new_volume_bytes(family, node) <= _free_bytes(family, node, usage)
 
     def inspect(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[FilterResult, ...]:
-        requested, free = _fresh_bytes(family, node), _free_bytes(family, node, usage)
+        requested, free = _new_volume_bytes(family, node), _free_bytes(family, node, usage)
         if requested <= free:
             return (FilterResult(f"disk {short_size(requested)}", True, short_size(free)),)
-        remedy = f"{node.name} had {short_size(requested - free)} disk more for volumes"
+        remedy = f"{node.name} had {short_size(requested - free)} more disk space for volumes"
         return (
-            FilterResult(f"disk {short_size(requested)}", False, f"{short_size(max(free, 0))} free", _NO_ROOM, remedy),
+            FilterResult(
+                f"disk {short_size(requested)}",
+                False,
+                f"{short_size(max(free, 0))} free",
+                _INSUFFICIENT_STORAGE,
+                remedy,
+            ),
         )
 
 
-def _fresh_bytes(family: PodFamily, node: NodeInfo) -> int:
+def _new_volume_bytes(family: PodFamily, node: NodeInfo) -> int:
     unbound_claims = family.requirements.volumes.unbound_claims
     return sum(
         unbound_claim.new_volume_bytes for unbound_claim in unbound_claims if not _has_existing(unbound_claim, node)
@@ -314,7 +325,7 @@ def _fresh_bytes(family: PodFamily, node: NodeInfo) -> int:
 
 
 def _free_bytes(family: PodFamily, node: NodeInfo, allocation: NodeAllocation) -> int:
-    """Return what the disk has left for volumes; none on a node whose version keeps none."""
+    """Return the free disk space for volumes, which is 0 if the node's version does not support them."""
     return free_storage_bytes(node, allocation) - family.requests.storage_bytes if node.disk_bytes else 0
 
 
@@ -324,16 +335,16 @@ def _has_existing(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
     )
 
 
-def _may_make(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
+def _can_provision(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
     return (unbound_claim.new_volume_bytes > 0 or unbound_claim.is_provisioned_externally) and (
-        not unbound_claim.topologies or any(_is_in(term, node) for term in unbound_claim.topologies)
+        not unbound_claim.topologies or any(_matches_topology(term, node) for term in unbound_claim.topologies)
     )
 
 
-def _has_room(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
-    with_room = unbound_claim.nodes_with_room
-    return with_room is None or any(selector.matches(node.labels) for selector in with_room)
+def _has_capacity(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
+    node_selectors = unbound_claim.nodes_with_capacity
+    return node_selectors is None or any(selector.matches(node.labels) for selector in node_selectors)
 
 
-def _is_in(term: TopologySelectorTerm, node: NodeInfo) -> bool:
+def _matches_topology(term: TopologySelectorTerm, node: NodeInfo) -> bool:
     return all(node.labels.get(each.key) in each.values for each in term.match_label_expressions)

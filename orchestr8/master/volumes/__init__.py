@@ -1,1 +1,1 @@
-"""List, back up, restore and move the data of claims for operators, behind /orchestr8/v1/volumes."""
+"""The /orchestr8/v1/volumes operations: list, back up, restore and move the data of claims."""

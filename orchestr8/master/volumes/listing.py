@@ -1,7 +1,6 @@
-"""Decide about the data of claims: what ``orchestr8 volume list`` shows, who may work on a volume, and where it goes.
-Pure.
+"""The rows of ``orchestr8 volume list``, and the checks and transaction steps for restoring and moving data. Pure.
 
-Whoever replaces or moves data holds the volume meanwhile; the hold ends by itself when it is not renewed.
+A restore or move locks the volume. The lock expires unless it is renewed.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ HOLD_SECONDS = 30
 
 
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Describes one volume.
+    """One volume in the list.
 
-    ``used_bytes`` None: its node did not report it. ``pods``: those that use it now.
+    ``used_bytes`` is None if its node did not report it. ``pods``: the pods that currently use it.
     """
 
     volume: str
@@ -47,10 +46,10 @@ class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Describes what one node's disk can give to volumes, and what it has promised.
+    """One node's disk capacity for volumes, and how much of it is allocated.
 
-    ``problem``: why it did not answer. ``strays``: folders of volumes that are not (or no longer) on this node, with
-    their bytes.
+    ``problem``: why the node did not respond. ``strays``: the sizes of directories whose volumes do not belong on this
+    node.
     """
 
     node: str
@@ -61,7 +60,7 @@ class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BoundClaim(msgspec.Struct, frozen=True):
-    """Holds a claim with its volume, a folder of ours, and the node that has it."""
+    """A claim, its local volume, and the node that holds the volume."""
 
     claim: PersistentVolumeClaim
     volume: PersistentVolume
@@ -69,7 +68,7 @@ class BoundClaim(msgspec.Struct, frozen=True):
 
 
 def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[VolumeRow]:
-    """Return all volumes. ``used``: node -> volume -> bytes, or why the node did not answer."""
+    """Return all volumes. ``used`` maps each node to its bytes per volume, or to an error message."""
     nodes, pods = view.list(Node), view.list(Pod)
     rows = []
     for volume in view.list(PersistentVolume):
@@ -119,19 +118,20 @@ def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> l
 
 
 def find(view: View, namespace: str, name: str) -> BoundClaim:
-    """Return the claim with its volume. Raises NotFound, and BadRequest for a claim whose data are not a folder of
-    ours."""
+    """Return the claim with its volume. Raises NotFound, or BadRequest unless orchestr8 manages the volume."""
     claim = view.get(PersistentVolumeClaim, namespace, name)
     if claim is None:
         raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
     volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
     if volume is None or claim.status.phase != "Bound":
-        raise BadRequest(f'persistentvolumeclaim "{name}" has no volume yet: it gets one with its first pod')
+        raise BadRequest(
+            f'persistentvolumeclaim "{name}" has no volume yet: one is provisioned when a pod first uses it'
+        )
     node = rules.node_holding(volume, view.list(Node))
     if not storage.is_ours(volume):
         raise BadRequest(
-            f'the data of persistentvolumeclaim "{name}" are not on a disk that orchestr8 looks after'
-            f" (volume {volume.metadata.name}): use the tools of that storage"
+            f'persistentvolumeclaim "{name}" is not on a disk that orchestr8 manages (volume '
+            f"{volume.metadata.name}): use the tools of its storage system"
         )
     if node is None:
         raise BadRequest(
@@ -146,43 +146,43 @@ def check_unused(view: View, bound: BoundClaim) -> None:
     names = [pod.metadata.name for pod in view.list(Pod, meta.namespace) if _uses(pod, meta.namespace, meta.name)]
     if names:
         raise Conflict(
-            f'persistentvolumeclaim "{meta.name}" is in use by {", ".join(names)}: stop that first, for instance with'
-            " `kubectl scale --replicas=0`, and start it again afterwards"
+            f'persistentvolumeclaim "{meta.name}" is in use by {", ".join(names)}: stop the workload first, for '
+            "example with `kubectl scale --replicas=0`, and start it again afterwards"
         )
 
 
 def check_target(view: View, bound: BoundClaim, name: str) -> Node:
-    """Return the node to which the data may go. Raises NotFound and BadRequest."""
+    """Validate and return the target node of a move. Raises NotFound and BadRequest."""
     node = view.get(Node, "", name)
     if node is None:
         raise NotFound(f'node "{name}" not found')
     if name == bound.node.metadata.name:
-        raise BadRequest(f'the data of "{bound.claim.metadata.name}" are on node {name} already')
+        raise BadRequest(f'the data of "{bound.claim.metadata.name}" is already on node {name}')
     if not node.is_ready:
         raise BadRequest(f"node {name} is not ready")
     if not rules.disk_bytes(node):
-        raise BadRequest(f"node {name} keeps no volumes: its version is too old")
+        raise BadRequest(f"node {name} does not support volumes because its version is too old: upgrade it")
     hostname = rules.hostname_of(node)
     ours = (each for each in view.list(PersistentVolume) if storage.is_ours(each) and storage.node_of(each) == hostname)
     free = rules.disk_bytes(node) - sum(map(rules.capacity_bytes, ours))
     if free < rules.capacity_bytes(bound.volume):
-        raise BadRequest(f"node {name} has no room for the volume: see `orchestr8 volume list`")
+        raise BadRequest(f"node {name} does not have enough free space for the volume: see `orchestr8 volume list`")
     return node
 
 
 def _uses(pod: Pod, namespace: str, claim: str) -> bool:
-    """Return whether the pod uses the claim; one that is on no node yet, or has finished, uses nothing."""
+    """Return whether the pod uses the claim. Unscheduled and finished pods do not count."""
     if pod.metadata.namespace != namespace or pod.has_finished:
         return False
     return bool(pod.spec.node_name) and uses_claim(pod, claim)
 
 
 def hold_step(view: View, volume: PersistentVolume, mark: str, now: dt.datetime) -> TransactionStep:
-    """Return the step that holds the volume for a while. Raises Conflict when somebody else does.
+    """Return the step that takes or renews the volume's lock. Raises Conflict if another operation holds it.
 
-    ``mark``: one word for what it is held for; the hold ends by itself.
+    ``mark`` is one word that identifies the operation.
     """
-    current = _current(view, volume)
+    current = _get_current(view, volume)
     holder = current.metadata.annotations.get(storage.BUSY, "").partition(" ")[2]
     if holder not in ("", mark):
         raise Conflict(f"volume {current.metadata.name} is busy: {holder}")
@@ -191,23 +191,23 @@ def hold_step(view: View, volume: PersistentVolume, mark: str, now: dt.datetime)
 
 
 def release_step(view: View, volume: PersistentVolume, mark: str) -> TransactionStep | None:
-    """Return the step that ends the hold, or None when it is not ours any more."""
+    """Return the step that releases the lock, or None if this operation no longer holds it."""
     current = view.get(PersistentVolume, "", volume.metadata.name)
     if current is None or current.metadata.annotations.get(storage.BUSY, "").partition(" ")[2] != mark:
         return None
-    return _put(_without_hold(current))
+    return _put(_without_lock(current))
 
 
 def move_step(
     view: View, volume: PersistentVolume, claim: PersistentVolumeClaim, mark: str, source: Node, to: Node
 ) -> TransactionStep:
-    """Return the step after which the volume is on ``to`` and ``source`` has an old copy.
+    """Return the step that moves the volume to ``to`` and records the old copy on ``source``.
 
-    Raises Conflict when the hold was lost.
+    Raises Conflict if the lock was lost.
     """
-    current = _current(view, volume)
+    current = _get_current(view, volume)
     if current.metadata.annotations.get(storage.BUSY, "").partition(" ")[2] != mark:
-        raise Conflict(f"volume {current.metadata.name} was not held until the end of the move")
+        raise Conflict(f"the lock on volume {current.metadata.name} was lost before the move finished")
     on_target = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(to),))
     term = NodeSelectorTerm(match_expressions=(on_target,))
     spec = msgspec.structs.replace(
@@ -216,7 +216,7 @@ def move_step(
         node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
     )
     added_annotations = {storage.LEFT_ON: source.metadata.name, storage.MADE: "yes"}
-    changed = _without_hold(msgspec.structs.replace(current, spec=spec))
+    changed = _without_lock(msgspec.structs.replace(current, spec=spec))
     step = _put(with_metadata(changed, annotations={**changed.metadata.annotations, **added_annotations}))
     current_claim = view.get(PersistentVolumeClaim, claim.metadata.namespace, claim.metadata.name)
     if current_claim is None:
@@ -231,18 +231,18 @@ def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
     return current is not None and storage.node_of(current) == rules.hostname_of(node)
 
 
-def _current(view: View, volume: PersistentVolume) -> PersistentVolume:
+def _get_current(view: View, volume: PersistentVolume) -> PersistentVolume:
     current = view.get(PersistentVolume, "", volume.metadata.name)
     if (
         current is None
         or current.metadata.uid != volume.metadata.uid
         or current.metadata.deletion_timestamp is not None
     ):
-        raise Conflict(f"volume {volume.metadata.name} was deleted meanwhile")
+        raise Conflict(f"volume {volume.metadata.name} was deleted during the operation")
     return current
 
 
-def _without_hold(volume: PersistentVolume) -> PersistentVolume:
+def _without_lock(volume: PersistentVolume) -> PersistentVolume:
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key != storage.BUSY}
     return with_metadata(volume, annotations=annotations)
 

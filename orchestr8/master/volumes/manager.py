@@ -1,9 +1,9 @@
 """Back up, restore and move the data of claims.
 
-This is a thin shell: listing.py and changes.py decide. While data are replaced or moved the volume is held: no pod that
-uses it is scheduled, and one that is bound all the same waits on its node. A hold that its master does not renew ends
-by itself, and all is as it was: a node replaces its folder only when the data have arrived completely, and the volume
-changes its node in one transaction after that.
+This module does the I/O, and listing.py makes the decisions. A restore or move locks the volume: pods that use it are
+not scheduled, and a pod that is bound anyway waits on its node. If the master stops renewing the lock, it expires and
+nothing has changed. A node replaces its directory only after all data has arrived, and a single transaction then
+assigns the volume to its new node.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from orchestr8.names import NameGenerator
 from orchestr8.store.view import View
 
 T = TypeVar("T")
-ReadPiece = Callable[[], Awaitable[bytes | None]]
+ReadChunk = Callable[[], Awaitable[bytes | None]]
 ReportProgress = Callable[[int], Awaitable[None]]
 
 _USAGE_SECONDS = 10.0
 _RENEW_SECONDS = listing.HOLD_SECONDS / 3
-_CLEAN_SECONDS = 10.0
+_CLEANUP_SECONDS = 10.0
 _ATTEMPTS = 10
 _END = {"end": True}
 
 
 class VolumeDataManager:
-    """Works on the data of claims through streams to their nodes."""
+    """Operations on the data of claims, over streams to their nodes."""
 
     def __init__(self, store: ApiStore, sessions: Sessions, clock: Clock, names: NameGenerator) -> None:
         self._store = store
@@ -46,11 +46,11 @@ class VolumeDataManager:
         self._names = names
 
     async def list_volumes(self) -> dict[str, Any]:
-        """Return ``{volumes, nodes}``: all that is known now; nodes that do not answer in time say so."""
+        """Return ``{volumes, nodes}``. A node that does not respond in time is listed with an error."""
         used: dict[str, Mapping[str, int] | str] = {}
 
-        async def ask(node: str) -> None:
-            used[node] = f"no answer within {_USAGE_SECONDS:.0f} s"
+        async def fetch_usage(node: str) -> None:
+            used[node] = f"no response within {_USAGE_SECONDS:.0f} s"
             with trio.move_on_after(_USAGE_SECONDS):
                 try:
                     async with self._sessions.open_stream(node, "volume.usage", {}) as stream:
@@ -58,11 +58,11 @@ class VolumeDataManager:
                 except Orchestr8Error as error:
                     used[node] = error.message
                 except trio.EndOfChannel:
-                    used[node] = "the node ended its answer"
+                    used[node] = "the node closed the stream without a response"
 
         async with trio.open_nursery() as nursery:
             for node in self._store.view().list(Node):
-                nursery.start_soon(ask, node.metadata.name)
+                nursery.start_soon(fetch_usage, node.metadata.name)
         view = self._store.view()
         return {"volumes": listing.volume_rows(view, used), "nodes": listing.node_disk_rows(view, used)}
 
@@ -70,56 +70,62 @@ class VolumeDataManager:
         return listing.find(self._store.view(), namespace, claim)
 
     @asynccontextmanager
-    async def read(self, bound: BoundClaim) -> AsyncIterator[ReadPiece]:
-        """Open the data of a claim, as they are now, as an archive; also while pods use them."""
-        async with self._sessions.open_stream(*_to(bound.node, "volume.read", bound)) as stream:
+    async def read(self, bound: BoundClaim) -> AsyncIterator[ReadChunk]:
+        """Stream a claim's current data as an archive, even while pods use it."""
+        async with self._sessions.open_stream(*_stream_arguments(bound.node, "volume.read", bound)) as stream:
 
-            async def piece() -> bytes | None:
+            async def read_chunk() -> bytes | None:
                 try:
                     return bytes(await stream.receive())
                 except trio.EndOfChannel:
                     return None
 
-            yield piece
+            yield read_chunk
 
-    async def restore(self, bound: BoundClaim, piece: ReadPiece) -> int:
-        """Replace the data by what ``piece`` gives; return the bytes. Raises Conflict while a pod uses them."""
-        return await self._holding(bound, "restore", lambda _mark: self._write(bound, bound.node, piece, _nothing))
+    async def restore(self, bound: BoundClaim, read_chunk: ReadChunk) -> int:
+        """Replace the data with the archive from ``read_chunk``, and return its size. Raises Conflict if it is
+        in use.
+        """
+        return await self._with_lock(
+            bound, "restore", lambda _mark: self._write(bound, bound.node, read_chunk, _ignore_progress)
+        )
 
-    async def move(self, bound: BoundClaim, node_name: str, tell: ReportProgress) -> int:
-        """Move the data to that node, or leave all as it was. ``tell``: called with the bytes so far."""
+    async def move(self, bound: BoundClaim, node_name: str, report_progress: ReportProgress) -> int:
+        """Move the data to that node, or change nothing. ``report_progress`` is called with the bytes sent so far."""
         to = listing.check_target(self._store.view(), bound, node_name)
 
         async def work(mark: str) -> int:
             try:
-                async with self.read(bound) as piece:
-                    length_bytes = await self._write(bound, to, piece, tell)
-                await self._pin(bound, to, mark)
+                async with self.read(bound) as read_chunk:
+                    length_bytes = await self._write(bound, to, read_chunk, report_progress)
+                await self._commit_move(bound, to, mark)
             except BaseException:
-                await self._clean(bound, to)
+                await self._delete_partial_copy(bound, to)
                 raise
             return length_bytes
 
-        return await self._holding(bound, f"move-to-{node_name}", work)
+        return await self._with_lock(bound, f"move-to-{node_name}", work)
 
-    # -- parts ------------------------------------------------------------------------------------------------
+    # -- Helpers --
 
-    async def _write(self, bound: BoundClaim, node: Node, piece: ReadPiece, tell: ReportProgress) -> int:
-        async with self._sessions.open_stream(*_to(node, "volume.write", bound)) as stream:
+    async def _write(
+        self, bound: BoundClaim, node: Node, read_chunk: ReadChunk, report_progress: ReportProgress
+    ) -> int:
+        async with self._sessions.open_stream(*_stream_arguments(node, "volume.write", bound)) as stream:
             sent = 0
             try:
-                while (data := await piece()) is not None:
+                while (data := await read_chunk()) is not None:
                     await stream.send(data)
                     sent += len(data)
-                    await tell(sent)
+                    await report_progress(sent)
                 await stream.send(_END)
             except trio.BrokenResourceError:
-                pass  # the node has said why, or is about to
-            answer = await _answer(stream, node)
-            return int(answer["bytes"])
+                pass  # the node's response contains the error
+            response = await _receive_response(stream, node)
+            return int(response["bytes"])
 
-    async def _pin(self, bound: BoundClaim, to: Node, mark: str) -> None:
-        """Record the volume's new node in one transaction; whether it went through is found out whatever happens."""
+    async def _commit_move(self, bound: BoundClaim, to: Node, mark: str) -> None:
+        """Record the volume's new node in one transaction. If the outcome is unknown, read the state to find out."""
 
         def step(view: View) -> TransactionStep:
             return listing.move_step(view, bound.volume, bound.claim, mark, bound.node, to)
@@ -131,25 +137,27 @@ class VolumeDataManager:
             if not listing.is_on(self._store.view(), bound.volume, to):
                 raise
 
-    async def _clean(self, bound: BoundClaim, to: Node) -> None:
-        """Remove what a failed move left on its target; a node that does not answer keeps it until the next move."""
+    async def _delete_partial_copy(self, bound: BoundClaim, to: Node) -> None:
+        """Delete a failed move's copy on the target. An unreachable node keeps it until the next move."""
         if listing.is_on(self._store.view(), bound.volume, to):
             return
-        with trio.move_on_after(_CLEAN_SECONDS, shield=True):
+        with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
             try:
-                async with self._sessions.open_stream(*_to(to, "volume.remove", bound)) as stream:
-                    await _answer(stream, to)
+                async with self._sessions.open_stream(*_stream_arguments(to, "volume.remove", bound)) as stream:
+                    await _receive_response(stream, to)
             except Orchestr8Error as error:
-                get_logger().warning("a copy is left", volume=bound.volume.metadata.name, why=error.message)
+                get_logger().warning(
+                    "cannot delete the copy from a failed move", volume=bound.volume.metadata.name, why=error.message
+                )
 
-    async def _holding(self, bound: BoundClaim, what: str, work: Callable[[str], Awaitable[T]]) -> T:
-        mark = f"{what}-{self._names.suffix()}"
+    async def _with_lock(self, bound: BoundClaim, operation: str, work: Callable[[str], Awaitable[T]]) -> T:
+        mark = f"{operation}-{self._names.suffix()}"
         listing.check_unused(self._store.view(), bound)
         await self._propose(lambda view: listing.hold_step(view, bound.volume, mark, self._clock.now()))
         results: list[T] = []
         failures: list[Orchestr8Error] = []
         try:
-            listing.check_unused(self._store.view(), bound)  # nobody was let in before the hold was written
+            listing.check_unused(self._store.view(), bound)  # a pod may have been scheduled before the lock was written
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._renew, bound, mark)
                 try:
@@ -158,7 +166,7 @@ class VolumeDataManager:
                     failures.append(error)
                 nursery.cancel_scope.cancel()
         finally:
-            with trio.move_on_after(_CLEAN_SECONDS, shield=True):
+            with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
                 await self._release(bound, mark)
         if failures:
             raise failures[0]
@@ -170,16 +178,16 @@ class VolumeDataManager:
             try:
                 await self._propose(lambda view: listing.hold_step(view, bound.volume, mark, self._clock.now()))
             except Orchestr8Error as error:
-                get_logger().warning("a volume's hold was not renewed", why=error.message)
+                get_logger().warning("cannot renew a volume lock", why=error.message)
 
     async def _release(self, bound: BoundClaim, mark: str) -> None:
         try:
             await self._propose(lambda view: listing.release_step(view, bound.volume, mark))
-        except Orchestr8Error as error:  # it ends by itself
-            get_logger().warning("a volume's hold was not ended", why=error.message)
+        except Orchestr8Error as error:  # the lock expires anyway
+            get_logger().warning("cannot release a volume lock", why=error.message)
 
     async def _propose(self, step: Callable[[View], TransactionStep | None]) -> None:
-        """Decide again when overtaken. Raises Conflict when it always is."""
+        """Propose a step, recomputing it after each conflict. Raises Conflict if every attempt fails."""
         for attempt in range(_ATTEMPTS):
             decided = step(self._store.view())
             if decided is None:
@@ -192,17 +200,19 @@ class VolumeDataManager:
                     raise
 
 
-def _to(node: Node, method: str, bound: BoundClaim) -> tuple[str, str, dict[str, Any]]:
+def _stream_arguments(node: Node, method: str, bound: BoundClaim) -> tuple[str, str, dict[str, Any]]:
     return node.metadata.name, method, {"name": bound.volume.metadata.name}
 
 
-async def _answer(stream: WorkerStream, node: Node) -> Mapping[str, Any]:
+async def _receive_response(stream: WorkerStream, node: Node) -> Mapping[str, Any]:
     try:
-        answer: Mapping[str, Any] = await stream.receive()
+        response: Mapping[str, Any] = await stream.receive()
     except trio.EndOfChannel as error:
-        raise Unavailable(f"node {node.metadata.name} ended its answer; nothing was changed") from error
-    return answer
+        raise Unavailable(
+            f"node {node.metadata.name} closed the stream without a response; nothing was changed"
+        ) from error
+    return response
 
 
-async def _nothing(sent_bytes: int) -> None:
+async def _ignore_progress(sent_bytes: int) -> None:
     await trio.lowlevel.checkpoint()

@@ -1,5 +1,5 @@
-"""Answer "what if?" by letting the API, the controllers and the scheduler work on a copy of the state.
+"""Simulate a change by running the API, the controllers and the scheduler against a copy of the state.
 
-route.py takes the question, questions.py does to the copy what was asked, trial.py lets the copy come to rest, and
-outcome.py says what has become different.
+route.py handles the request, questions.py applies the scenario to the copy, trial.py runs the copy until it settles,
+and outcome.py reports the differences.
 """

@@ -1,4 +1,4 @@
-"""Say how the copy differs from the state that it was made of, as far as the caller may read the objects."""
+"""Report how the simulated state differs from the real one, limited to the objects that the caller can read."""
 
 from __future__ import annotations
 
@@ -25,17 +25,22 @@ from orchestr8.master.whatif.trial import Trial
 from orchestr8.store.view import View
 
 MayRead = Callable[[str, str, str], bool]  # kind, namespace, name
-_FATES = {"waits": "would find no node", "stays": "would be stuck", "ends": "would end", "moves": "would be replaced"}
+_FATES = {
+    "waits": "would be unschedulable",
+    "stays": "would be stuck",
+    "ends": "would be terminated",
+    "moves": "would be replaced",
+}
 _FATES |= {"starts": "would start"}
 _EXPLAINED_FAMILIES = 50
 
 
 class PodOutcome(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Says what would become of a pod, and of its successor.
+    """The simulated outcome for a pod and its replacement.
 
-    ``fate``: it ``moves`` (a successor runs on ``node``), ``starts`` there, ``waits`` for a node, ``ends`` without a
-    successor, or ``stays`` on a node that it should leave. ``remedies`` complete "would fit if". ``waits_for`` is what
-    delays its eviction. A name that is yet to be generated ends with ``*``.
+    ``fate`` is ``moves`` (a replacement runs on ``node``), ``starts``, ``waits`` (unschedulable), ``ends`` (no
+    replacement) or ``stays`` (stuck on a node that it should leave). ``remedies`` complete "would fit if".
+    ``waits_for`` is what delays its eviction. A name that has yet to be generated ends with ``*``.
     """
 
     namespace: str
@@ -50,7 +55,7 @@ class PodOutcome(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class ServiceOutcome(msgspec.Struct, frozen=True):
-    """Names a Service that would be without endpoints: for good if it has none ``after`` all, else for a while."""
+    """A Service that would have no endpoints: permanently if ``after`` is 0, otherwise temporarily."""
 
     namespace: str
     name: str
@@ -59,7 +64,7 @@ class ServiceOutcome(msgspec.Struct, frozen=True):
 
 
 class BudgetOutcome(msgspec.Struct, frozen=True):
-    """Names a disruption budget that ``blocks`` a drain, or only slows it."""
+    """A disruption budget that ``blocks`` a drain, or only slows it down."""
 
     namespace: str
     name: str
@@ -68,7 +73,7 @@ class BudgetOutcome(msgspec.Struct, frozen=True):
 
 
 class ObjectOutcome(msgspec.Struct, frozen=True):
-    """Says whether an object would be created, configured, unchanged or refused."""
+    """Whether an object would be created, configured, unchanged or refused."""
 
     kind: str
     namespace: str
@@ -79,10 +84,10 @@ class ObjectOutcome(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class TrialFindings:
-    """Holds what was noticed while the question was put to the copy. Pods are named by their uids.
+    """Observations collected during a simulation. Pods are identified by uid.
 
-    ``evicted``: by a drain that has yet to be typed. ``held``: pods that should leave their nodes, and may not have.
-    ``paralysis``: why nothing would be replaced.
+    ``evicted``: pods that a future drain command would evict. ``held``: pods that should leave their nodes but may be
+    stuck. ``paralysis``: the reason why no pod would be replaced.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
@@ -96,10 +101,10 @@ class TrialFindings:
 
 
 class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the answer, the worst first.
+    """The result of a simulation, with the most serious items first.
 
-    ``harmful``: something would not run, not be reachable or not be done. ``complete``: the copy came to rest within
-    the limits. ``partial``: the caller may not read all pods. ``refusals``: workloads that may not create their pods.
+    ``harmful``: something would not run, not be reachable or be rejected. ``complete``: the simulation settled within
+    the limits. ``partial``: the caller cannot read all pods. ``refusals``: workloads whose pods would be rejected.
     """
 
     summary: str
@@ -115,11 +120,11 @@ class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, without: Collection[str]) -> TrialOutcome:
-    """Return the outcome. ``without``: the nodes that the question takes away, which no remedy may count on."""
+    """Return the outcome. ``without`` lists the nodes that the scenario removes, which remedies must not suggest."""
     sees_all = may_read("Pod", "", "") and may_read("Node", "", "")
     explain = _Remedies(trial, without) if sees_all else lambda pod: ()
     pods: list[PodOutcome] = []
-    for owner, old, new in _successions(trial, findings):
+    for owner, old, new in _replacements(trial, findings):
         await trio.lowlevel.checkpoint()
         shown = old or new
         assert shown is not None
@@ -129,14 +134,14 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     services = [each for each in _services(trial) if may_read("Service", each.namespace, each.name)]
     budgets = [each for key, each in sorted(findings.budgets.items()) if may_read("PodDisruptionBudget", *key)]
     refusals = [
-        ObjectOutcome(*key, "refused", why) for (key, _), why in sorted(trial.refusals.items()) if may_read(*key)
+        ObjectOutcome(*key, "refused", text) for (key, _), text in sorted(trial.refusals.items()) if may_read(*key)
     ]
     fates = Counter(each.fate for each in pods)
     harms = {
-        ("object", "would be refused"): sum(each.result == "refused" for each in findings.objects),
+        ("object", "would be rejected"): sum(each.result == "refused" for each in findings.objects),
         ("workload", "could not create its pods"): len(refusals),
-        ("Service", "would be without endpoints"): sum(not each.after for each in services),
-        ("Service", "would be without endpoints for a while"): sum(each.after > 0 for each in services),
+        ("Service", "would have no endpoints"): sum(not each.after for each in services),
+        ("Service", "would temporarily have no endpoints"): sum(each.after > 0 for each in services),
         ("budget", "would block"): sum(each.blocks for each in budgets),
     }
     counts = {("pod", words): fates[fate] for fate, words in _FATES.items()} | harms
@@ -144,7 +149,7 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     are_pods_harmed = any(each.fate in ("waits", "stays") or (each.fate == "ends" and each.reason) for each in pods)
     notes = list(findings.notes)
     if not findings.is_complete:
-        notes.insert(0, "This is more than a master works out at once: the answer shows how far it came. Ask for less")
+        notes.insert(0, "The simulation reached its limit, so this result is incomplete. Try a smaller change")
     if len(pods) > limits.WHATIF_PODS_SHOWN:
         notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
     return TrialOutcome(
@@ -161,18 +166,18 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     )
 
 
-def _successions(trial: Trial, findings: TrialFindings) -> Iterator[tuple[str, Pod | None, Pod | None]]:
-    """Yield each pod that was lost, each new one, and each pair of which one takes the other's place, with its owner.
+def _replacements(trial: Trial, findings: TrialFindings) -> Iterator[tuple[str, Pod | None, Pod | None]]:
+    """Yield (owner, old pod, new pod) for each lost pod, new pod and replacement pair.
 
-    A pod of a StatefulSet is followed by that of its name, one of a DaemonSet by that on its node, any other by the
-    next one that its workload has created.
+    A StatefulSet pod is paired by name and a DaemonSet pod by node. Other pods are paired with the next pod that their
+    workload created.
     """
     view, groups = trial.view(), dict[tuple[str, str], tuple[list[Pod], list[Pod]]]()
     for uid, pod in (trial.pods | {uid: pod for uid, pod in findings.held.items() if uid not in trial.pods}).items():
-        before, after = _in(trial.before, pod), _in(view, pod)
+        before, after = _find_in(trial.before, pod), _find_in(view, pod)
         controller = controller_of(pod)
         kind = controller.kind if controller is not None else ""
-        # The pod of a Job may have run and met its deadline, because time passes in the copy.
+        # A Job's pod may have run and reached its deadline, because time passes in the simulation.
         runs = (after is not None and is_active(after)) or (kind == "Job" and before is None)
         is_lost = before is not None and is_active(before) and (not runs or uid in findings.held)
         is_new = runs and (before is None or (pod.spec.node_name and not before.spec.node_name))
@@ -189,8 +194,8 @@ def _successions(trial: Trial, findings: TrialFindings) -> Iterator[tuple[str, P
             yield owner, *pair
 
 
-def _in(view: View, pod: Pod) -> Pod | None:
-    """Return the version that a view has of this very pod."""
+def _find_in(view: View, pod: Pod) -> Pod | None:
+    """Return the view's version of the pod, if the uid matches."""
     found = view.get(Pod, pod.metadata.namespace, pod.metadata.name)
     return found if found is not None and found.metadata.uid == pod.metadata.uid else None
 
@@ -207,11 +212,14 @@ def _pod_outcome(
     assert shown is not None
     meta, hints = shown.metadata, tuple[str, ...]()
     if new is None:
-        is_there = _in(trial.view(), shown) is not None
+        is_there = _find_in(trial.view(), shown) is not None
         is_stuck = is_there and (meta.uid in findings.held or shown.spec.node_name in trial.lost_nodes)
-        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _loss(shown, findings))
+        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _loss_warnings(shown, findings))
     elif new.spec.node_name:
-        fate, reason = "moves" if old is not None else "starts", _loss(old, findings) if old is not None else ""
+        fate, reason = (
+            "moves" if old is not None else "starts",
+            _loss_warnings(old, findings) if old is not None else "",
+        )
     else:
         fate, reason, hints = "waits", _why_unplaced(new), explain(new)
     is_generated = meta.generate_name and trial.before.stored("Pod", meta.namespace, meta.name) is None
@@ -228,8 +236,8 @@ def _pod_outcome(
     )
 
 
-def belongs_to_its_node(pod: Pod) -> bool:
-    """Tell whether a pod is static, a DaemonSet's, or a proxy of the cluster: no drain moves those."""
+def is_tied_to_node(pod: Pod) -> bool:
+    """Return whether the pod is a static pod, a daemon pod or a cluster proxy, which a drain never evicts."""
     controller = controller_of(pod)
     is_proxy = pod.metadata.namespace == ingress.NAMESPACE and ingress.POD_LABEL in pod.metadata.labels
     return bool(is_proxy or mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"))
@@ -237,36 +245,36 @@ def belongs_to_its_node(pod: Pod) -> bool:
 
 def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
     if pod.metadata.uid in findings.waits:
-        return f"its eviction is refused: {findings.waits[pod.metadata.uid]}"
-    if belongs_to_its_node(pod):
-        return "it belongs to this node"
+        return f"its eviction is blocked: {findings.waits[pod.metadata.uid]}"
+    if is_tied_to_node(pod):
+        return "it is tied to this node"
     if findings.paralysis:
         return findings.paralysis
     if pod.metadata.deletion_timestamp is not None:
-        return f"it must not run twice: it is replaced after `orchestr8 node fence {pod.spec.node_name}`"
+        return f"it must not run twice, so it is replaced only after `orchestr8 node fence {pod.spec.node_name}`"
     return "it tolerates a lost node for more than five minutes"
 
 
-def _loss(pod: Pod, findings: TrialFindings) -> str:
-    """Say what is remarkable about the end of a pod, if anything is."""
+def _loss_warnings(pod: Pod, findings: TrialFindings) -> str:
+    """Return any warnings about the loss of the pod."""
     condition, is_evicted = find_condition(pod, "DisruptionTarget"), pod.metadata.uid in findings.evicted
     remarks = [condition.message] if condition is not None and condition.reason == "PreemptionByScheduler" else []
     if controller_of(pod) is None:
-        remarks.append("no controller makes it again" + ", so the drain needs --force" * is_evicted)
+        remarks.append("no controller re-creates it" + ", so the drain needs --force" * is_evicted)
     if is_evicted and any(volume.empty_dir is not None for volume in pod.spec.volumes):
-        remarks.append("its emptyDir is lost, so the drain needs --delete-emptydir-data")
+        remarks.append("its emptyDir data would be lost, so the drain needs --delete-emptydir-data")
     return "; ".join(remarks)
 
 
 def _why_unplaced(pod: Pod) -> str:
     if pod.spec.scheduling_gates:
-        return f"held back by its scheduling gates: {', '.join(each.name for each in pod.spec.scheduling_gates)}"
+        return f"blocked by its scheduling gates: {', '.join(each.name for each in pod.spec.scheduling_gates)}"
     condition = find_condition(pod, "PodScheduled")
-    return str(condition.message) if condition is not None else f"the scheduler {pod.spec.scheduler_name} decides"
+    return str(condition.message) if condition is not None else f"left to the scheduler {pod.spec.scheduler_name}"
 
 
 class _Remedies:
-    """Finds what would make pods fit, once for all that ask for the same."""
+    """The remedies for unschedulable pods, cached per pod family."""
 
     def __init__(self, trial: Trial, without: Collection[str]) -> None:
         self._cache = trial.cache
@@ -274,16 +282,16 @@ class _Remedies:
         self._found: dict[PodFamily, tuple[str, ...]] = {}
 
     def __call__(self, pod: Pod) -> tuple[str, ...]:
-        facts = self._cache.pods.get((pod.metadata.namespace, pod.metadata.name))
-        if facts is None or not facts.is_pending or facts.gates:
+        info = self._cache.pods.get((pod.metadata.namespace, pod.metadata.name))
+        if info is None or not info.is_pending or info.gates:
             return ()
-        if facts.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
-            self._found[facts.family] = remedies(facts, self._cache, self._without) or ("a fitting node were added",)
-        return self._found.get(facts.family, ())
+        if info.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
+            self._found[info.family] = remedies(info, self._cache, self._without) or ("a suitable node were added",)
+        return self._found.get(info.family, ())
 
 
 def _services(trial: Trial) -> Iterator[ServiceOutcome]:
-    """Yield the Services that lose all their endpoints, and the new ones that get none."""
+    """Yield the Services that lose all their endpoints, and new Services that get none."""
     view = trial.view()
     for key, fewest in sorted(trial.fewest_endpoints.items()):
         service = view.get(Service, key.namespace, key.name)

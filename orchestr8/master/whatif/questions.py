@@ -1,4 +1,4 @@
-"""Do to the copy of the state what a question supposes, by the requests that the real command would send."""
+"""Apply a what-if scenario to the copy of the state, using the same requests as the real command."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.disruption import budgets_for, current_status
 from orchestr8.master.controllers.node_lifecycle import is_mass_failure
 from orchestr8.master.controllers.object_state import is_active
-from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, belongs_to_its_node
+from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, is_tied_to_node
 from orchestr8.master.whatif.trial import Trial
 from orchestr8.pki.certificates import ADMINS
 
@@ -35,20 +35,20 @@ class _Question(msgspec.Struct, frozen=True, tag_field="action", forbid_unknown_
 
 
 class Drain(_Question, frozen=True, tag="drain"):
-    """Supposes that nodes are cordoned and their pods evicted; with ``pods``, (namespace, name), only these."""
+    """Scenario: the nodes are cordoned and their pods evicted. ``pods`` limits this to given (namespace, name)."""
 
     nodes: Nodes
     pods: frozenset[tuple[str, str]] | None = None
 
 
 class Lose(_Question, frozen=True, tag="lose"):
-    """Supposes that the hosts of these nodes or masters lose their power at the same moment."""
+    """Scenario: the hosts of these nodes or masters lose power at the same time."""
 
     nodes: Nodes
 
 
 class Add(_Question, frozen=True, tag="add"):
-    """Supposes that a workload gets more replicas."""
+    """Scenario: a workload is scaled up."""
 
     replicas: Annotated[int, msgspec.Meta(ge=1, le=limits.WHATIF_WRITES)]
     name: str
@@ -57,9 +57,9 @@ class Add(_Question, frozen=True, tag="add"):
 
 
 class Apply(_Question, frozen=True, tag="apply"):
-    """Supposes that ``objects``, or those of a manifest's ``text``, are applied.
+    """Scenario: ``objects``, or the objects in the manifest ``text``, are applied.
 
-    An object with a resourceVersion is a whole one, such as a dry run returns: it replaces the stored one.
+    An object with a resourceVersion, such as a dry run returns, is treated as complete and replaces the stored one.
     """
 
     objects: tuple[dict[str, Any], ...] = ()
@@ -71,7 +71,7 @@ Question = Drain | Lose | Add | Apply
 
 
 async def drain(trial: Trial, question: Drain, caller: Identity, findings: TrialFindings) -> None:
-    """Cordon all nodes, then empty one after the other."""
+    """Cordon all the nodes, then drain them one at a time."""
     client = _as_administrator(trial, caller)
     for name in question.nodes:
         target = ResourceTarget(kinds.by_class(Node), "", name)
@@ -81,18 +81,18 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Trial
         findings.evicted.update(pod.metadata.uid for pod in pods if question.pods is None)
         has_waited = False
         while pods:
-            refused = await _evict(trial, client, pods, findings)
-            is_stuck = len(refused) == len(pods)
+            blocked = await _evict(trial, client, pods, findings)
+            is_stuck = len(blocked) == len(pods)
             if is_stuck and has_waited:
                 break
             await (trial.settle() if is_stuck else trial.settle(0))
-            pods, has_waited = refused, is_stuck
+            pods, has_waited = blocked, is_stuck
         for pod in pods:
             findings.held[pod.metadata.uid] = pod
             for budget in budgets_for(trial.view(), pod):
                 status = current_status(trial.view(), budget, trial.now.wall)
                 if status.disruptions_allowed == 0:
-                    remedy = "make room for more, scale the workload up, or change the budget"
+                    remedy = "add capacity, scale the workload up, or change the budget"
                     reason = f"it needs {status.desired_healthy} ready pods and would have {status.current_healthy}"
                     key = budget.metadata.namespace, budget.metadata.name
                     findings.budgets[key] = BudgetOutcome(*key, True, f"{reason}: {remedy}")
@@ -102,17 +102,17 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Trial
 def _is_drained(pod: Pod, question: Drain) -> bool:
     if question.pods is not None:
         return is_active(pod) and (pod.metadata.namespace, pod.metadata.name) in question.pods
-    return is_active(pod) and not belongs_to_its_node(pod)
+    return is_active(pod) and not is_tied_to_node(pod)
 
 
 async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: TrialFindings) -> list[Pod]:
-    """Ask once for the eviction of each pod, and return those that have to stay for now."""
-    refused: list[Pod] = []
-    answers: dict[tuple[tuple[str, str], ...], str] = {}  # budgets that have refused one ready pod refuse the next
+    """Try once to evict each pod, and return the pods whose eviction was rejected."""
+    blocked: list[Pod] = []
+    rejections: dict[tuple[tuple[str, str], ...], str] = {}  # budgets that rejected one ready pod will reject the next
     for pod in pods:
         namespace, name = pod.metadata.namespace, pod.metadata.name
         budgets = tuple((namespace, each.metadata.name) for each in budgets_for(trial.view(), pod))
-        reason = answers.get(budgets, "") if pod.is_ready else ""
+        reason = rejections.get(budgets, "") if pod.is_ready else ""
         if not reason:
             try:
                 eviction = {"apiVersion": "policy/v1", "kind": "Eviction"}
@@ -120,40 +120,42 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
             except Refused as refusal:
                 reason = "" if refusal.status == 404 else refusal.message
                 if refusal.status == 429 and budgets:
-                    reason = answers[budgets] = f"budget {', '.join('/'.join(each) for each in budgets)}"
+                    reason = rejections[budgets] = f"budget {', '.join('/'.join(each) for each in budgets)}"
                     for key in budgets:
-                        findings.budgets[key] = BudgetOutcome(*key, False, "pods leave as successors get ready")
+                        findings.budgets[key] = BudgetOutcome(
+                            *key, False, "pods are evicted as their replacements become ready"
+                        )
         if reason:
             findings.waits[pod.metadata.uid] = reason
-            refused.append(pod)
-    return refused
+            blocked.append(pod)
+    return blocked
 
 
 async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], findings: TrialFindings) -> None:
-    """Let the nodes fall silent. Without a quorum of ``masters`` nobody reacts to that."""
+    """Stop the nodes' heartbeats. If ``masters`` would lose their quorum, no controller reacts."""
     nodes = [node for node in trial.view().list(Node) if node.metadata.name in question.nodes]
     names = [node.metadata.name for node in nodes]
     addresses = {each.address for node in nodes for each in node.status.addresses}
     voters = [each for each in masters if each["role"] != "learner"]
     lost = [each["name"] for each in voters if each["name"] in question.nodes or _host(each) in addresses]
-    left = sum(each.get("connected", True) and each["name"] not in lost for each in voters)
+    remaining = sum(each.get("connected", True) and each["name"] not in lost for each in voters)
     trial.lose(names)
     findings.held = {pod.metadata.uid: pod for name in names for pod in trial.view().pods_on(name) if is_active(pod)}
-    if lost and 2 * left <= len(voters):
+    if lost and 2 * remaining <= len(voters):
         findings.paralysis = "the masters would have no quorum"
         findings.notes.append(
-            f"{left} of {len(voters)} masters would be left, which is no quorum: pods on other nodes run on, but"
-            " nothing is replaced or can be changed until a master is back"
+            f"{remaining} of {len(voters)} masters would remain, which is not a quorum: pods on other nodes keep "
+            "running, but nothing can be replaced or changed until a master returns"
         )
         return
     if lost:
-        findings.notes.append(f"{left} of {len(voters)} masters would be left, which is a quorum")
+        findings.notes.append(f"{remaining} of {len(voters)} masters would remain, which is a quorum")
     await trial.settle()
     if any(is_mass_failure(trial.view(), name, trial.now, trial.detector) for name in names):
         findings.paralysis = "more than half of the nodes would be unhealthy"
         findings.notes.append(
-            "More than half of the nodes would be unhealthy, which is taken for a fault of the network: their"
-            " pods are replaced only once the nodes are removed (orchestr8 node remove NODE --force)"
+            "More than half of the nodes would be unhealthy, which is treated as a network failure: their pods are "
+            "replaced only once the nodes are removed (orchestr8 node remove NODE --force)"
         )
 
 
@@ -167,12 +169,14 @@ async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Ident
     replicas = (await client.request("GET", scale))["spec"].get("replicas", 0) + question.replicas
     await client.request("PATCH", scale, {"spec": {"replicas": replicas}}, MERGE_PATCH)
     if is_autoscaled(trial.view(), target):
-        findings.notes.append(f"An autoscaler sets the replicas of {target.name}, and would change their number again")
+        findings.notes.append(
+            f"An autoscaler manages the replicas of {target.name} and would change their number again"
+        )
     await trial.settle()
 
 
 async def manifests_of(question: Apply) -> list[Manifest]:
-    """Return the objects of the question. Raises BadRequest."""
+    """Parse and return the scenario's objects. Raises BadRequest."""
     text = question.text.encode() or msgspec.json.encode(
         {"apiVersion": "v1", "kind": "List", "items": question.objects}
     )
@@ -181,14 +185,14 @@ async def manifests_of(question: Apply) -> list[Manifest]:
     except manifest_text.ManifestError as error:
         raise BadRequest(error.message) from error
     if not 0 < len(manifests) <= limits.WHATIF_OBJECTS:
-        raise BadRequest(f"the manifest has {len(manifests)} objects: give 1 to {limits.WHATIF_OBJECTS}")
+        raise BadRequest(f"the manifest has {len(manifests)} objects, but must have 1 to {limits.WHATIF_OBJECTS}")
     return manifests
 
 
 async def apply(
     trial: Trial, manifests: list[Manifest], namespace: str, caller: Identity, findings: TrialFindings
 ) -> None:
-    """Write the objects with the caller's own rights."""
+    """Write the objects with the caller's own permissions."""
     client = ObjectClient.acting_as(trial.deps, caller)
     for manifest in manifests:
         place, reason = manifest.namespace, ""
@@ -207,11 +211,12 @@ async def apply(
             is_same = live is not None and authored_part(live) == authored_part(written)
             result = "created" if live is None else "unchanged" if is_same else "configured"
         findings.objects.append(ObjectOutcome(manifest.kind, place, manifest.name, result, reason))
-        if manifest.kind in ("CustomResourceDefinition", "Namespace"):  # later objects need what controllers add
+        # later objects depend on what the controllers add
+        if manifest.kind in ("CustomResourceDefinition", "Namespace"):
             await trial.settle(0)
     await trial.settle()
 
 
 def _as_administrator(trial: Trial, caller: Identity) -> ObjectClient:
-    """Return a client for the copy alone. Whoever may see a node or a workload may ask what its change would do."""
+    """Return an admin client for the copy only. Read access to a node or workload is enough to simulate changing it."""
     return ObjectClient.acting_as(trial.deps, msgspec.structs.replace(caller, groups=(*caller.groups, ADMINS)))

@@ -1,7 +1,7 @@
-"""Serve ``POST /orchestr8/v1/whatif``: a question of questions.py, answered with a ``TrialOutcome``.
+"""Serve ``POST /orchestr8/v1/whatif``, which takes a scenario from questions.py and returns a ``TrialOutcome``.
 
-Asking about nodes or a workload needs the right to get them. Objects are applied with the caller's own rights, as in a
-dry run. Any master answers.
+A scenario for nodes or a workload requires permission to get them. Objects are applied with the caller's own
+permissions, as in a dry run. Any master can handle the request.
 """
 
 from __future__ import annotations
@@ -25,54 +25,54 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import questions
 from orchestr8.master.whatif.outcome import TrialFindings, describe
 from orchestr8.master.whatif.questions import Add, Apply, Drain, Lose, Question
-from orchestr8.master.whatif.trial import TooMuchWork, Trial
+from orchestr8.master.whatif.trial import Trial, TrialLimitExceeded
 
-Suppose = Callable[..., Awaitable[None]]  # (trial, findings=)
+ApplyScenario = Callable[..., Awaitable[None]]  # (trial, findings=)
 
 
 class WhatIf:
-    """Answers the questions to one master, a few at a time, because each holds a copy of the indexes."""
+    """The what-if handler of one master. It limits concurrency, because each simulation copies the indexes."""
 
     def __init__(self, cluster_cidr: str) -> None:
         self._cluster_cidr = cluster_cidr
         self._copies = trio.Semaphore(limits.WHATIF_AT_ONCE)
-        self._asking = Counter[str]()
-        self._turns = WeakValueDictionary[str, trio.Lock]()  # one user's questions take one copy, not all
+        self._in_flight = Counter[str]()
+        self._user_locks = WeakValueDictionary[str, trio.Lock]()  # limits each user to one copy at a time
 
     async def answer(self, deps: ApiDeps, call: Call) -> Response:
-        """Raises BadRequest, Forbidden, NotFound, TooManyRequests and Unavailable."""
+        """Run one simulation. Raises BadRequest, Forbidden, NotFound, TooManyRequests and Unavailable."""
         if call.request.method != "POST" or call.rest:
             raise NotFound(NO_SUCH_RESOURCE)
         question: Question = call.request.json(Question)  # type: ignore[arg-type]
         user = call.identity.user
-        if self._asking[user] >= limits.WHATIF_PER_USER:
-            raise TooManyRequests("your earlier questions are still being worked out: ask again when they are answered")
-        self._asking += Counter([user])
+        if self._in_flight[user] >= limits.WHATIF_PER_USER:
+            raise TooManyRequests("your earlier what-if requests are still running: try again when they have finished")
+        self._in_flight += Counter([user])
         try:
             await deps.store.read_barrier()
-            suppose = await _checked(deps, call, question)
-            async with self._turns.setdefault(user, trio.Lock()), self._copies:
+            apply_scenario = await _prepare_scenario(deps, call, question)
+            async with self._user_locks.setdefault(user, trio.Lock()), self._copies:
                 trial, findings = Trial(deps, self._cluster_cidr), TrialFindings()
-                with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TooMuchWork):
+                with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TrialLimitExceeded):
                     await trial.begin()
-                    await suppose(trial, findings=findings)
+                    await apply_scenario(trial, findings=findings)
                     findings.is_complete = True
                 without = question.nodes if isinstance(question, Drain | Lose) else ()
                 outcome = await describe(trial, findings, partial(_may_read, call), without)
         finally:
-            self._asking -= Counter([user])
+            self._in_flight -= Counter([user])
         return json_response(outcome)
 
 
-async def _checked(deps: ApiDeps, call: Call, question: Question) -> Suppose:
-    """Return what puts the question to a copy. Raises for a question that the caller may not ask, or about nothing."""
+async def _prepare_scenario(deps: ApiDeps, call: Call, question: Question) -> ApplyScenario:
+    """Authorize and validate the scenario, and return the function that applies it to a copy."""
     match question:
         case Drain():
             _check_nodes(deps, call, question.nodes)
             return partial(questions.drain, question=question, caller=call.identity)
         case Lose():
             for name in question.nodes:
-                call.require(_right("Node", "", name))
+                call.require(_read_permission("Node", "", name))
             masters = (await deps.masters.describe())["masters"]
             _check_nodes(deps, call, tuple(set(question.nodes) - {each["name"] for each in masters}))
             return partial(questions.lose, question=question, masters=masters)
@@ -87,28 +87,30 @@ async def _checked(deps: ApiDeps, call: Call, question: Question) -> Suppose:
 
 def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
     for name in names:
-        call.require(_right("Node", "", name))
+        call.require(_read_permission("Node", "", name))
         if deps.store.view().stored("Node", "", name) is None:
             raise NotFound(f'nodes "{name}" not found')
 
 
 def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
-    """Return the workload of that name; without a kind, the first that the caller may read."""
+    """Return the named workload. Without a kind, use the first match that the caller can read."""
     candidates = [each for each in questions.SCALED_KINDS if question.kind.lower() in ("", each.lower())]
     if not candidates:
-        raise BadRequest(f"kind: {question.kind[:80]!r} has no replicas: name a {', '.join(questions.SCALED_KINDS)}")
+        raise BadRequest(
+            f"kind: {question.kind[:80]!r} has no replicas: use one of {', '.join(questions.SCALED_KINDS)}"
+        )
     namespace, name = question.namespace, question.name
     for kind in candidates:
         if _may_read(call, kind, namespace, name) and deps.store.view().stored(kind, namespace, name) is not None:
             return ResourceTarget(kinds.by_name(kind), namespace, name)
-    call.require(_right(candidates[0], namespace, name))
-    raise NotFound(f'there is no {question.kind or "workload with replicas"} "{name}" in namespace "{namespace}"')
+    call.require(_read_permission(candidates[0], namespace, name))
+    raise NotFound(f'{question.kind or "scalable workload"} "{name}" not found in namespace "{namespace}"')
 
 
 def _may_read(call: Call, kind: str, namespace: str, name: str) -> bool:
-    return call.may(_right(kind, namespace, name))
+    return call.may(_read_permission(kind, namespace, name))
 
 
-def _right(kind: str, namespace: str, name: str) -> Attributes:
+def _read_permission(kind: str, namespace: str, name: str) -> Attributes:
     row = kinds.by_name(kind)
     return Attributes("get", row.group, row.plural, namespace=namespace, name=name)

@@ -1,11 +1,11 @@
-"""Let the controllers and the scheduler work on a copy of the state until nothing is left to do.
+"""Run the controllers and the scheduler against a copy of the state until it settles.
 
-A leader's loops wait for commits and timers, and look at everything first. Here the same deciders run one after the
-other, only for what the question has changed, and the clock jumps to the next moment at which one of them wants to
-look again. After each decision the master's other tasks get their turn.
+The leader's real loops wait for commits and timers, and start with a full sync. Here the same controllers run
+sequentially, only for the keys that the scenario affects, and the clock jumps to the next requeue time. The trial
+yields to the master's other tasks after every reconcile.
 
-Workers act last, when everybody else has seen what they are to do. So a Service is seen without endpoints if it would
-be for however short a time.
+The simulated workers act last, after all controllers have seen their pending work. A Service is therefore reported if
+it would have no endpoints for even a moment.
 """
 
 from __future__ import annotations
@@ -45,14 +45,15 @@ from orchestr8.store.command import Key, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
 
-# After so long without a change the copy is at rest: no pod waits longer for a lost node, unless it says so itself.
+# The copy has settled after this long without a change. No pod waits longer for a lost node, except by its own
+# toleration.
 REST_SECONDS = limits.PATIENT_EVICTION_SECONDS + 30
-# These act because time passes, whatever the question is.
-_BY_CALENDAR = frozenset({"cronjob-controller", "event-expiry-controller", "pod-garbage-collector"})
-_REFUSAL = "Error creating: "
+# These controllers act on the passage of time, regardless of the scenario.
+_TIME_DRIVEN_CONTROLLERS = frozenset({"cronjob-controller", "event-expiry-controller", "pod-garbage-collector"})
+_FAILED_CREATE_PREFIX = "Error creating: "
 
 
-class TooMuchWork(Exception):
+class TrialLimitExceeded(Exception):
     """Raised when a trial has written more than limits.WHATIF_WRITES objects."""
 
 
@@ -67,10 +68,10 @@ class _TrialClock(Clock):
 
 
 class Trial:
-    """Holds the copy, which is the store of ``deps``, and what was seen while it changed.
+    """A simulation: the copy of the state, which is the store of ``deps``, and the changes observed in it.
 
-    ``before``: the state as it was. ``pods``: the last version of each pod that has changed, by uid, in the order of
-    their first changes. ``fewest_endpoints``: by Service. ``refusals``: why workloads may not create pods.
+    ``before``: the original state. ``pods``: the latest version of each changed pod, by uid, in order of first change.
+    ``fewest_endpoints``: the minimum per Service. ``refusals``: why workloads' pods were rejected.
     """
 
     def __init__(self, real: ApiDeps, cluster_cidr: str) -> None:
@@ -78,7 +79,7 @@ class Trial:
         self.before = State.copy_of(view, kinds.LEVEL).view()
         self.pods: dict[str, Pod] = {}
         self.fewest_endpoints: dict[Key, int] = {}
-        self.refusals: dict[tuple[Key, str], str] = {}  # with the name of the controller
+        self.refusals: dict[tuple[Key, str], str] = {}  # keyed by object and controller name
         self.lost_nodes: set[str] = set()
         self.cache = SchedulerCache()
         self._state = State.copy_of(view, kinds.LEVEL)
@@ -93,14 +94,18 @@ class Trial:
             eviction_seconds=real.eviction_seconds,
             trust=real.trust,
         )
-        deciders = (each for each in controllers(settings, real.names, self.detector) if each.name not in _BY_CALENDAR)
-        self._controllers = [(each, KeyQueue(0.0)) for each in deciders]
+        selected = (
+            each
+            for each in controllers(settings, real.names, self.detector)
+            if each.name not in _TIME_DRIVEN_CONTROLLERS
+        )
+        self._controllers = [(each, KeyQueue(0.0)) for each in selected]
         self._nodes = self._workers.controller(), KeyQueue(0.0)
         self._waiting = SchedulingQueue()
         self._changed_services: set[Key] = set()
 
     async def begin(self) -> None:
-        """Read what the scheduler knows, and take over the pods that wait for a node or for their end."""
+        """Build the scheduler cache, and queue the pods that are already pending or terminating."""
         self.cache = await read_cache(self.view())
         for pod in self.cache.pods.values():
             if pod.is_pending and not pod.gates:
@@ -108,7 +113,7 @@ class Trial:
             elif pod.is_terminating:
                 self._nodes[1].add(Key("Pod", *pod.key))
 
-    # -- as the API server's store --------------------------------------------------------------------
+    # -- Store interface for the API server --
 
     @property
     def revision(self) -> int:
@@ -129,30 +134,30 @@ class Trial:
         if result.error:
             raise from_code(result.error, result.message)
         for change in self._state.since(self.cache.revision):
-            self._follow(change)
+            self._apply_change(change)
         return result
 
-    # -- running --------------------------------------------------------------------------------------
+    # -- Simulation --
 
     @property
     def now(self) -> Moment:
         return Moment(self.deps.clock.now(), self._workers.seconds)
 
     def lose(self, nodes: Iterable[str]) -> None:
-        """Let these nodes fall silent now."""
+        """Stop the heartbeats of these nodes."""
         view = self.view()
         for name in nodes:
             self.lost_nodes.add(name)
             self._workers.silent_since.setdefault(name, self._workers.seconds)
             node = view.stored("Node", "", name)
-            self._wake(Change(self.revision, Key("Node", "", name), node, node))
+            self._queue_affected_keys(Change(self.revision, Key("Node", "", name), node, node))
             for pod in view.pods_on(name):
                 services = view.services_selecting(pod.metadata.namespace, pod.metadata.labels)
                 self._changed_services.update(Key("Service", pod.metadata.namespace, s.metadata.name) for s in services)
         self._count_endpoints()
 
     async def settle(self, rest_seconds: float = REST_SECONDS) -> None:
-        """Run until nothing has changed for so long. Raises TooMuchWork."""
+        """Run until nothing has changed for ``rest_seconds``. Raises TooMuchWork."""
         quiet_seconds = 0.0
         while True:
             revision = self.revision
@@ -162,13 +167,13 @@ class Trial:
             due = min(queue.next_due() for _, queue in self._controllers) - self._workers.seconds
             if quiet_seconds >= rest_seconds or due == math.inf:
                 return
-            # A lost node is looked at each second: ever longer jumps keep that cheap.
+            # A lost node is requeued every second, so use growing clock jumps to keep that cheap.
             jump = min(max(due, quiet_seconds, 1.0), rest_seconds - quiet_seconds)
             self._workers.seconds += jump
             quiet_seconds += jump
 
     def ready_endpoints(self, view: View, service: Key) -> int:
-        """Count the endpoints of a Service that take traffic and, in the copy, are on no lost node."""
+        """Count the Service's ready endpoints. In the copy, exclude those on lost nodes."""
         lost = () if view is self.before else self.lost_nodes
         slices = view.matching(EndpointSlice, service.namespace, selectors.from_labels({SERVICE_NAME: service.name}))
         return len(
@@ -181,7 +186,7 @@ class Trial:
         )
 
     async def _step(self) -> bool:
-        """Let the first act who has something to do, and return whether anybody had."""
+        """Run the first of controllers, scheduler and workers that has work, and return whether any did."""
         if any([await self._run(*each) for each in self._controllers]):
             return True
         self._count_endpoints()
@@ -191,10 +196,10 @@ class Trial:
         return await self._run(*self._nodes)
 
     async def _run(self, controller: Controller, queue: KeyQueue) -> bool:
-        """Let a controller look at the keys that are due, each once."""
+        """Reconcile each due key of one controller once."""
         keys = list(iter(functools.partial(queue.pop, self._workers.seconds), None))
         for key in keys:
-            await self._take_turn()
+            await self._checkpoint()
             view, now = self.view(), self.now
             plan = within_namespace_limits(view, key, controller.decide(view, key, now), now.wall)
             queue.done(key, now.monotonic_seconds)
@@ -209,13 +214,13 @@ class Trial:
             except Orchestr8Error as error:
                 refusal = error.message
             if refusal:
-                self.refusals[key, controller.name] = refusal.removeprefix(_REFUSAL)
+                self.refusals[key, controller.name] = refusal.removeprefix(_FAILED_CREATE_PREFIX)
             else:
                 self.refusals.pop((key, controller.name), None)
         return bool(keys)
 
     async def _schedule(self) -> None:
-        await self._take_turn()
+        await self._checkpoint()
         allowance = functools.partial(eviction_allowance, self.view(), self.now.wall)
         plan = schedule(next_round(self._waiting, self.cache), self.cache, 0, allowance)
         decisions = binding_decisions(plan, self.view())
@@ -227,17 +232,17 @@ class Trial:
             step = transaction_step(decision, self.view(), self.now.wall, self.deps.names)
             if step is not None:
                 await self.propose(transaction("", [_without_events(step)]))
-            elif decision.node_name:  # another pod of this round has taken its volume
+            elif decision.node_name:  # another pod in this round took its volume
                 self._waiting.add(self.cache.pods[decision.pod.key])
 
-    async def _take_turn(self) -> None:
+    async def _checkpoint(self) -> None:
         if self.revision - self.before.revision > limits.WHATIF_WRITES:
-            raise TooMuchWork
+            raise TrialLimitExceeded
         await trio.lowlevel.checkpoint()
 
-    def _follow(self, change: Change) -> None:
+    def _apply_change(self, change: Change) -> None:
         events = self.cache.apply(change)
-        self._wake(change)
+        self._queue_affected_keys(change)
         changed_pods = self.cache.take_changed_pods()
         stored = change.after or change.before
         obj = stored.obj if stored is not None else None
@@ -257,7 +262,7 @@ class Trial:
                 self._waiting.add(each)
         self._waiting.retry_after(events)
 
-    def _wake(self, change: Change) -> None:
+    def _queue_affected_keys(self, change: Change) -> None:
         view = self.view()
         for controller, queue in (*self._controllers, self._nodes):
             if controller.kinds is None or change.key.kind in controller.kinds:
@@ -272,7 +277,7 @@ class Trial:
 
 
 def _without_events(step: TransactionStep) -> TransactionStep:
-    """Leave out the events of a decision, which nobody would read."""
+    """Remove a decision's events, which are never read in a simulation."""
     return TransactionStep(
         tuple(each for each in step.compares if each.key.kind != "Event"),
         tuple(each for each in step.writes if each.key.kind != "Event"),

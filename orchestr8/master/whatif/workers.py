@@ -1,7 +1,7 @@
-"""Stand in for the workers in a trial: a pod that is placed becomes ready, and one that is deleted ends. Pure.
+"""Simulated workers for a trial: scheduled pods become ready, and deleted pods terminate. Pure.
 
-Whether an image exists or a program works is known only where it runs. Pods that were placed before the trial stay as
-their nodes reported them.
+A simulation cannot know whether an image exists or a program works. Pods that were scheduled before the trial keep the
+status that their nodes reported.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from orchestr8.store.plan import NOTHING, Plan, Remove, UpdateStatus
 from orchestr8.store.view import Change, View
 
 LONG_AGO_SECONDS = -1e6
-_FIRST_ADDRESSES = (ip_address("240.0.0.0"), ip_address("100::"))  # reserved ranges; nothing is sent to them
+_FIRST_ADDRESSES = (ip_address("240.0.0.0"), ip_address("100::"))  # reserved ranges; no traffic is sent to them
 
 
 class Workers:
-    """Plays all nodes. Time is in seconds since the trial began, which ``seconds`` has at each moment."""
+    """All simulated nodes. ``seconds`` is the current time, in seconds since the trial started."""
 
     def __init__(self, view: View) -> None:
         self.seconds = 0.0
@@ -66,7 +66,7 @@ class Workers:
 
 
 def _affected(changed: Change, view: View) -> Iterator[Key]:
-    """Yield a pod that has just been placed, or that is to end."""
+    """Yield a pod that was just scheduled or is terminating."""
     if changed.after is not None and node_of(changed.after):
         was_placed = changed.before is not None and node_of(changed.before)
         if not was_placed or changed.after.obj.metadata.deletion_timestamp is not None:

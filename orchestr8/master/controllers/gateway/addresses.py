@@ -1,8 +1,8 @@
-"""Give each Gateway an address of a pool: by a Service of type LoadBalancer, whose slices name the proxies.
+"""Give each Gateway an address from a pool, through a LoadBalancer Service whose slices point to the proxies.
 
-All Gateways share one proxy on each chosen node, on the pod network, in kube-system: private keys stay out of the
-Gateways' namespaces. There every port of every Gateway has a port of its own, so many can have port 80. The slice
-records it, and since users cannot write slices, none can lead a Service to another Gateway's port.
+All Gateways share one proxy per selected node. It runs on the pod network in kube-system, which keeps private keys out
+of the Gateways' namespaces. Each port of each Gateway maps to its own proxy port, so many Gateways can use port 80. The
+mapping is recorded in the slice. Users cannot write slices, so they cannot point a Service at another Gateway's port.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from orchestr8.master import settings
 from orchestr8.master.controllers.endpoint_slices import MANAGED_BY
 from orchestr8.master.controllers.gateway import GROUP
 from orchestr8.master.controllers.gateway.conditions import Fault
-from orchestr8.master.controllers.gateway.no_room import no_room_events
+from orchestr8.master.controllers.gateway.no_room import config_full_events
 from orchestr8.master.controllers.gateway.objects import GatewaySpec, Parsed
 from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.controllers.object_state import is_controlled_by
@@ -49,24 +49,26 @@ from orchestr8.store.view import View
 
 PROXIES = pods.ProxySet(name="gateway", host_network=False, ready_port=9_999)
 NO_PROXY = Fault(
-    "NoResources", "no proxy is ready: see orchestr8 status, and whether the nodes have the package haproxy"
+    "NoResources",
+    "no proxy is ready: run orchestr8 status, and check that the haproxy package is installed on the nodes",
 )
 GATEWAY_NAME = f"{GROUP}/gateway-name"
 _MANAGER = "gateway.orchestr8.io"
-_GENERATION = "orchestr8.io/gateway-generation"  # annotation of the Service: what its labels and annotations are from
+# Service annotation: the Gateway generation that its labels and annotations were copied from
+_GENERATION = "orchestr8.io/gateway-generation"
 _OURS = selectors.from_labels({"app.kubernetes.io/managed-by": _MANAGER})
-_INNER_PORTS = range(10_000, 30_000)  # below those that the kernel gives to connections
+_INNER_PORTS = range(10_000, 30_000)  # below the kernel's ephemeral port range
 _NAME_CHARACTERS_MAX = 63
 
 
 class GatewayPlacement(msgspec.Struct, frozen=True):
-    """Says where a Gateway is reached, and why it does not serve there, or anywhere."""
+    """A Gateway's addresses and, if it is not serving, the reason."""
 
     addresses: tuple[str, ...] = ()
     fault: Fault | None = None
 
 
-def wished_addresses(spec: GatewaySpec) -> list[str] | Fault:
+def requested_gateway_addresses(spec: GatewaySpec) -> list[str] | Fault:
     try:
         return [str(parse_address(each.value)) for each in spec.addresses if each.value]
     except ValueError as error:
@@ -74,7 +76,7 @@ def wished_addresses(spec: GatewaySpec) -> list[str] | Fault:
 
 
 def service_name(gateway: Parsed[GatewaySpec]) -> str:
-    """Return NAME-CLASS, or where a Service cannot be called so, something like it."""
+    """Return NAME-CLASS, or a sanitized form with a hash if that is not a valid Service name."""
     name = f"{gateway.name}-{gateway.spec.gateway_class_name}"
     if not syntax.label_1035(name):
         return name
@@ -87,12 +89,12 @@ def service_of(view: View, gateway: Parsed[GatewaySpec]) -> Service | None:
 
 
 def is_generated(obj: Object) -> bool:
-    """Return whether a Service or a slice was made here."""
+    """Return whether this controller created the Service or EndpointSlice."""
     return _OURS.matches(obj.metadata.labels) and controller_of(obj) is not None
 
 
 def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[SurveyedGateway, GatewayPlacement]]:
-    """Return the plan that serves these Gateways at addresses of the pools, and no others; and where each is."""
+    """Return the plan that exposes exactly these Gateways at pool addresses, and the placement of each."""
     gateways = [each for each in gateways if each.accepted]
     proxies, charges = pods.proxies(view, PROXIES), QuotaCharges(view)
     ports = _inner_ports(view, gateways)
@@ -102,21 +104,23 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[S
     for gateway, own_ports in ports.items():
         resource, name = gateway.resource, service_name(gateway.resource)
         service = service_of(view, resource)
-        wanted = _service(resource, service, own_ports)
+        desired = _service(resource, service, own_ports)
         if service is not None:
-            writes += [Update(wanted)] if wanted != service else []
+            writes += [Update(desired)] if desired != service else []
             writes += _slice_writes(view, service, own_ports, proxies)
             placements[gateway] = _placement(resource.spec, service, proxies)
         elif view.get(Service, resource.namespace, name) is not None or (resource.namespace, name) in planned:
             placements[gateway] = GatewayPlacement(
-                fault=Fault("AddressNotAssigned", f"another Service is called {name}")
+                fault=Fault("AddressNotAssigned", f"a Service named {name} already exists")
             )
-        elif refused := limit_violation(view, wanted, charges):  # in the plan it would hold up all behind it
-            placements[gateway] = GatewayPlacement(fault=Fault("NoResources", f"service {name} is refused: {refused}"))
+        elif rejection := limit_violation(view, desired, charges):  # a rejected write would block the rest of the plan
+            placements[gateway] = GatewayPlacement(
+                fault=Fault("NoResources", f"cannot create service {name}: {rejection}")
+            )
         else:
-            writes.append(Create(wanted))
+            writes.append(Create(desired))
             planned.add((resource.namespace, name))
-            placements[gateway] = _placement(resource.spec, wanted, proxies)
+            placements[gateway] = _placement(resource.spec, desired, proxies)
     kept = {(each.resource.obj.metadata.uid, service_name(each.resource)) for each in ports}
     for service in filter(is_generated, view.list(Service)):
         owner = controller_of(service)
@@ -124,7 +128,7 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[S
             writes.append(Remove(service))
     routes, configured = pool_routes(view), Plan()
     try:
-        configured = secret.config_plan(view, PROXIES, routes, no_room_events(view, secret.left_out(routes)))
+        configured = secret.config_plan(view, PROXIES, routes, config_full_events(view, secret.left_out(routes)))
     except secret.TooLarge as error:
         placements = {key: replace(each, fault=Fault("NoResources", error.message)) for key, each in placements.items()}
     writes += pods.proxy_writes(view, PROXIES, chosen_nodes(view))
@@ -132,7 +136,7 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[S
 
 
 def pool_routes(view: View) -> model.Routes | None:
-    """Return what the proxies for the Gateways of the pools are to serve; None without such a Gateway."""
+    """Return the routes for the proxies of pool Gateways, or None if there is no such Gateway."""
     found = survey(view)
     ports = _inner_ports(view, [each for each in found.gateways if found.has_pools and each.accepted])
     listeners = [each for gateway, own_ports in ports.items() for each in _listeners(gateway, own_ports)]
@@ -140,24 +144,24 @@ def pool_routes(view: View) -> model.Routes | None:
 
 
 def chosen_nodes(view: View) -> list[Node]:
-    """Return the nodes that are to have a proxy for the Gateways of the pools; none without such a Gateway."""
+    """Return the nodes that should run a proxy for pool Gateways. Empty if there is no such Gateway."""
     found, selector = survey(view), settings.cluster_settings(view).spec.gateway.node_selector
     nodes = view.list(Node) if found.has_pools and any(each.accepted for each in found.gateways) else []
     return [node for node in nodes if selector.items() <= node.metadata.labels.items()]
 
 
 def _public_ports(view: View, gateway: SurveyedGateway) -> list[int]:
-    """Return its listeners' ports, and with ACME the one at which the authority asks."""
+    """Return the listeners' ports, plus the port for HTTP-01 challenges if ACME is configured."""
     has_acme = bool(settings.cluster_settings(view).spec.ingress.acme.directory)
     challenged = [HTTP_PORT for each in gateway.accepted if has_acme and each.spec.ends_tls]
     return sorted({*(each.spec.port for each in gateway.accepted), *challenged})
 
 
 def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[SurveyedGateway, dict[int, int]]:
-    """Return the proxies' port for each port of each Gateway.
+    """Return the proxy port for each port of each Gateway.
 
-    A port stays as it is. A new one is found by a hash, so that one which another Gateway has just given up, and to
-    which a node may still send, is hardly ever taken.
+    Existing mappings are kept. A new port is chosen by hash, which makes it unlikely to be a port that another Gateway
+    has just released and that a node may still forward to.
     """
     ports = {gateway: dict.fromkeys(_public_ports(view, gateway), 0) for gateway in gateways}
     taken: set[int] = set()
@@ -180,7 +184,7 @@ def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[Survey
 def _listeners(gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
     served = [replace(each, port=ports[each.port], public_port=each.port) for each in gateway.served()]
     if HTTP_PORT in ports and all(each.spec.port != HTTP_PORT for each in gateway.accepted):
-        served.append(model.Listener(port=ports[HTTP_PORT], public_port=HTTP_PORT))  # for challenges alone
+        served.append(model.Listener(port=ports[HTTP_PORT], public_port=HTTP_PORT))  # only for ACME challenges
     return served
 
 
@@ -189,16 +193,16 @@ def _port_name(public: int) -> str:
 
 
 def _service(gateway: Parsed[GatewaySpec], old: Service | None, ports: Mapping[int, int]) -> Service:
-    """Return the Service as it should be. What others add to its labels and annotations stays until the next change."""
-    infrastructure, wished = gateway.spec.infrastructure, wished_addresses(gateway.spec)
+    """Return the desired Service. Labels and annotations added by others are kept until the Gateway changes."""
+    infrastructure, requested = gateway.spec.infrastructure, requested_gateway_addresses(gateway.spec)
     labels = {**infrastructure.labels, **_labels(gateway.name[:_NAME_CHARACTERS_MAX].rstrip("-."))}
     annotations = {**infrastructure.annotations, _GENERATION: str(gateway.obj.metadata.generation)}
-    if wished and not isinstance(wished, Fault):
-        annotations[load_balancer.ADDRESSES_ANNOTATION] = ",".join(wished)
+    if requested and not isinstance(requested, Fault):
+        annotations[load_balancer.ADDRESSES_ANNOTATION] = ",".join(requested)
     owners = (owner_reference(gateway.obj),)
     service = old or Service(
         metadata=ObjectMeta(name=service_name(gateway), namespace=gateway.namespace, owner_references=owners),
-        # Local: the proxy sees its client's own address.
+        # Local preserves the client's source address.
         spec=ServiceSpec(
             external_traffic_policy="Local", allocate_load_balancer_node_ports=False, ip_family_policy="PreferDualStack"
         ),
@@ -231,7 +235,7 @@ def _slice_writes(view: View, service: Service, ports: Mapping[int, int], proxie
         old = view.get(EndpointSlice, meta.namespace, name)
         labels = {**_labels(meta.labels.get(GATEWAY_NAME, "")), SERVICE_NAME: meta.name, MANAGED_BY: _MANAGER}
         own = old.metadata if old else ObjectMeta(name=name, namespace=meta.namespace)
-        wanted = EndpointSlice(
+        desired = EndpointSlice(
             metadata=replace(own, labels=labels, owner_references=(owner_reference(service),)),
             address_type=family,
             endpoints=tuple(endpoint for pod in proxies for endpoint in _endpoints(pod, family)),
@@ -240,18 +244,18 @@ def _slice_writes(view: View, service: Service, ports: Mapping[int, int], proxie
                 for public, inner in ports.items()
             ),
         )
-        if wanted != old:
-            yield Update(wanted) if old else Create(wanted)
+        if desired != old:
+            yield Update(desired) if old else Create(desired)
 
 
 def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:
-    is_ending = pod.metadata.deletion_timestamp is not None
+    is_terminating = pod.metadata.deletion_timestamp is not None
     for address in [each.ip for each in pod.status.pod_ips] or [pod.status.pod_ip or ""]:
         if address and (":" in address) == (family == "IPv6"):
             yield Endpoint(
                 addresses=(address,),
                 conditions=EndpointConditions(
-                    ready=pod.is_ready and not is_ending, serving=pod.is_ready, terminating=is_ending
+                    ready=pod.is_ready and not is_terminating, serving=pod.is_ready, terminating=is_terminating
                 ),
                 node_name=pod.spec.node_name,
                 target_ref=ObjectReference(
@@ -261,16 +265,18 @@ def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:
 
 
 def _placement(spec: GatewaySpec, service: Service, proxies: Sequence[Pod]) -> GatewayPlacement:
-    addresses, wished = load_balancer.addresses(service), wished_addresses(spec)
+    addresses, requested = load_balancer.addresses(service), requested_gateway_addresses(spec)
     condition = find_condition(service, load_balancer.CONDITION)
-    why = condition.message if condition is not None and condition.status == "False" else ""
-    if isinstance(wished, Fault):
-        return GatewayPlacement(addresses, wished)
-    if missing := [each for each in wished if each not in addresses]:
-        text = why or f"service {service.metadata.name} does not have {missing[0]}; it can have one address a family"
+    message = condition.message if condition is not None and condition.status == "False" else ""
+    if isinstance(requested, Fault):
+        return GatewayPlacement(addresses, requested)
+    if missing := [each for each in requested if each not in addresses]:
+        text = message or (
+            f"service {service.metadata.name} does not have address {missing[0]}; it can have one address per IP family"
+        )
         return GatewayPlacement(addresses, Fault("AddressNotUsable", text))
-    if why or not addresses:
+    if message or not addresses:
         return GatewayPlacement(
-            addresses, Fault("AddressNotAssigned", why or f"service {service.metadata.name} has none yet")
+            addresses, Fault("AddressNotAssigned", message or f"service {service.metadata.name} has no address yet")
         )
     return GatewayPlacement(addresses, None if any(pod.is_ready for pod in proxies) else NO_PROXY)

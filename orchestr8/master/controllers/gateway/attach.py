@@ -1,4 +1,4 @@
-"""Attach a route to the listeners of one parent: those that it names, that take it, and that share a host with it."""
+"""Attach a route to the listeners of one parent that it selects, that allow it, and that match its hostnames."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.store.view import View
 def attach(
     view: View, route: Parsed[RouteSpec], parent: ParentRef, listeners: Sequence[CheckedListener]
 ) -> dict[CheckedListener, tuple[str, ...]] | Fault:
-    """Return the hosts that the route has on each listener, or why it has none."""
+    """Return the route's hostnames on each listener, or the reason why it cannot attach."""
     named = [
         each
         for each in listeners
@@ -24,22 +24,24 @@ def attach(
         name = f" {parent.section_name}" if parent.section_name else ""
         port = f" on port {parent.port}" if parent.port else ""
         return Fault("NoMatchingParent", f"{parent.kind} {parent.name} has no listener{name}{port}")
-    willing = [
+    allowing = [
         each
         for each in named
         if route.kind in each.kinds
         and references.allows(view, each.spec.allowed_routes.namespaces, "Same", each.owner.namespace, route.namespace)
     ]
-    if not willing:
-        text = f"no listener of {parent.kind} {parent.name} takes a {route.kind} of namespace {route.namespace}"
-        return Fault("NotAllowedByListeners", f"{text}: see its protocol and allowedRoutes")
-    shared = {each: hosts for each in willing if (hosts := shared_hosts(each.spec.hostname, route.spec.hostnames))}
-    served = ", ".join(dict.fromkeys(each.spec.hostname for each in willing))
-    return shared or Fault("NoMatchingListenerHostname", f"none of its hostnames is among the listeners': {served}")
+    if not allowing:
+        text = f"no listener of {parent.kind} {parent.name} allows a {route.kind} from namespace {route.namespace}"
+        return Fault("NotAllowedByListeners", f"{text}: check the listener's protocol and allowedRoutes")
+    shared = {each: hosts for each in allowing if (hosts := shared_hosts(each.spec.hostname, route.spec.hostnames))}
+    served = ", ".join(dict.fromkeys(each.spec.hostname for each in allowing))
+    return shared or Fault(
+        "NoMatchingListenerHostname", f"none of the route's hostnames matches a listener hostname: {served}"
+    )
 
 
-def shared_hosts(of_listener: str, of_route: Sequence[str]) -> tuple[str, ...]:
-    """Return what both stand for: of two hosts of which one covers the other, the narrower."""
-    wider = set(covering(of_listener))
-    narrower = (of_listener if host in wider else host for host in of_route or ("",))
-    return tuple(dict.fromkeys(host for host in narrower if of_listener in covering(host)))
+def shared_hosts(listener_host: str, route_hosts: Sequence[str]) -> tuple[str, ...]:
+    """Return the intersection of the hostnames. If one covers the other, the narrower is used."""
+    wider = set(covering(listener_host))
+    narrower = (listener_host if host in wider else host for host in route_hosts or ("",))
+    return tuple(dict.fromkeys(host for host in narrower if listener_host in covering(host)))

@@ -1,6 +1,6 @@
-"""Choose the BackendTLSPolicy for a port of a Service: one for that port before one for all, and of two the older.
+"""Select the BackendTLSPolicy for a Service port: a port-specific policy wins, then the oldest.
 
-A policy that cannot be followed still holds, and its backend answers 500: nothing is sent in the clear for a mistake.
+An invalid policy still applies, and its backend responds with 500, so a mistake never causes plaintext traffic.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from orchestr8.store.view import View
 
 
 class CheckedPolicy(msgspec.Struct, kw_only=True, eq=False):
-    """Holds a policy. ``tls`` None: it cannot be followed. ``services``: namespace and name of its targets."""
+    """A validated policy. ``tls`` is None if it is invalid. ``services``: (namespace, name) of its targets."""
 
     resource: Parsed[BackendTlsPolicySpec]
     tls: BackendTls | None
@@ -26,10 +26,10 @@ class CheckedPolicy(msgspec.Struct, kw_only=True, eq=False):
 
 
 class BackendPolicies:
-    """Holds all policies, the oldest first, and finds the one that holds."""
+    """All BackendTLSPolicies, oldest first, indexed by target."""
 
     def __init__(self, view: View) -> None:
-        self.all = [_checked(view, each) for each in objects.policies(view)]
+        self.all = [_check_policy(view, each) for each in objects.policies(view)]
         self._by_target: dict[tuple[str, str, str], CheckedPolicy] = {}
         for policy in self.all:
             namespace = policy.resource.namespace
@@ -39,27 +39,33 @@ class BackendPolicies:
                 holder = self._by_target.setdefault((namespace, target.name, target.section_name), policy)
                 service = view.get(Service, namespace, target.name)
                 if holder is not policy:
-                    policy.refusal = Fault("Conflicted", f"the older {holder.resource} holds for {target.name}")
+                    policy.refusal = Fault(
+                        "Conflicted", f"the older {holder.resource} already applies to {target.name}"
+                    )
                 elif service is None or target.section_name not in ("", *(port.name for port in service.spec.ports)):
-                    what = f"port {target.section_name} of service" if service else "service"
-                    policy.refusal = policy.refusal or Fault("TargetNotFound", f"there is no {what} {target.name}")
+                    missing = f"port {target.section_name} of service" if service else "service"
+                    policy.refusal = policy.refusal or Fault(
+                        "TargetNotFound", f"{missing} {target.name} does not exist"
+                    )
 
     def of(self, namespace: str, service: str, port_name: str) -> CheckedPolicy | None:
         return self._by_target.get((namespace, service, port_name)) or self._by_target.get((namespace, service, ""))
 
 
-def _checked(view: View, policy: Parsed[BackendTlsPolicySpec]) -> CheckedPolicy:
+def _check_policy(view: View, policy: Parsed[BackendTlsPolicySpec]) -> CheckedPolicy:
     validation = policy.spec.validation
     pem, unresolved = references.authorities(view, policy, validation.ca_certificate_refs, "InvalidKind")
     names = [each.hostname for each in validation.subject_alt_names]
     refusal = None
     if validation.well_known not in ("", "System"):
-        refusal = Fault("Invalid", f"wellKnownCACertificates {validation.well_known} is not known: use System")
+        refusal = Fault("Invalid", f"wellKnownCACertificates {validation.well_known} is not supported: use System")
     elif not pem and not validation.well_known:
         refusal = Fault("NoValidCACertificate", "none of validation.caCertificateRefs can be read")
     elif names and validation.hostname not in names:
-        # HAProxy verifies the name that it has asked for, and no other.
-        refusal = Fault("Invalid", "only validation.hostname is verified: add it to subjectAltNames, or remove these")
+        # HAProxy verifies only the name that it sent as SNI.
+        refusal = Fault(
+            "Invalid", "only validation.hostname is verified: add it to subjectAltNames, or remove subjectAltNames"
+        )
     targets = [each.name for each in policy.spec.target_refs if references.kind_text(each) == "Service"]
     return CheckedPolicy(
         resource=policy,

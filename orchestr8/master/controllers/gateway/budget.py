@@ -1,7 +1,7 @@
-"""Count the matches that a Gateway's routes give the proxy, and refuse the route that would make them too many.
+"""Count the proxy matches that a Gateway's routes generate, and reject a route that would exceed the limit.
 
-A match counts for each listener and host. One for a wildcard, or for any host, counts again for each narrower host
-whose own rules leave requests over: so a few small routes can ask for very many.
+A match counts once per listener and host. A match for a wildcard or for any host counts again for each narrower host
+that has no catch-all rule, so a few small routes can generate very many matches.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from orchestr8.master.controllers.gateway.conditions import Fault
 from orchestr8.master.controllers.gateway.listeners import CheckedListener, covering
 from orchestr8.master.controllers.routes.model import Match, Rule
 
-_Site = tuple[CheckedListener, str]
+_ListenerHost = tuple[CheckedListener, str]
 _EVERYTHING = Match()
 
 
 class MatchBudget:
-    """Takes the routes of one Gateway, the oldest first."""
+    """The match count of one Gateway. Routes must be added oldest first."""
 
     def __init__(self) -> None:
         self._total = 0
-        self._matches: Counter[_Site] = Counter()
-        self._open: set[_Site] = set()  # hosts that leave requests over
-        self._open_below: Counter[_Site] = Counter()
+        self._matches: Counter[_ListenerHost] = Counter()
+        self._open: set[_ListenerHost] = set()  # hosts without a catch-all rule
+        self._open_below: Counter[_ListenerHost] = Counter()
 
     def take(self, rules: Sequence[Rule], hosts: Mapping[CheckedListener, Sequence[str]]) -> Fault | None:
-        """Count a route in, or return why there is no room for it."""
+        """Add a route to the count, or return a fault if it would exceed the limit."""
         count = sum(len(rule.matches) for rule in rules)
         is_open = not any(_EVERYTHING in rule.matches for rule in rules)
         sites = {(listener, host): covering(host)[1:] for listener, names in hosts.items() for host in names}
@@ -40,8 +40,9 @@ class MatchBudget:
         if self._total + cost > limits.GATEWAY_MATCHES:
             return Fault(
                 "UnsupportedValue",
-                f"it needs {cost} matches, counted for each listener and host, and older routes have {self._total} of"
-                f" the {limits.GATEWAY_MATCHES} of a Gateway: name its hostnames and a sectionName",
+                f"the route needs {cost} matches, counted per listener and host, and older routes already use "
+                f"{self._total} of the Gateway's limit of {limits.GATEWAY_MATCHES}: set its hostnames and a "
+                "sectionName",
             )
         self._total += cost
         for site, wider in sites.items():

@@ -1,4 +1,4 @@
-"""Write conditions as Gateway API wants them: when all is well the reason repeats the type."""
+"""Build conditions in Gateway API's style, in which a healthy condition's reason equals its type."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _MESSAGE_CHARACTERS_MAX = 1_024
 
 
 class Fault(msgspec.Struct, frozen=True):
-    """Says why something is not as it should be: by one of Gateway API's reasons, and in words for its owner."""
+    """A problem with an object: a Gateway API reason and a message for the user."""
 
     reason: str
     message: str
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Holds a condition without its time and generation."""
+    """A condition without its timestamp and generation."""
 
     type: str
     status: str
@@ -31,26 +31,27 @@ class Finding(msgspec.Struct, frozen=True):
     message: str = ""
 
 
-def unless(type_: str, fault: Fault | None) -> Finding:
+def condition_unless(type_: str, fault: Fault | None) -> Finding:
     """Return a condition that is True unless there is a fault."""
     return Finding(type_, "True", type_) if fault is None else Finding(type_, "False", fault.reason, fault.message)
 
 
 def warning(type_: str, fault: Fault | None) -> list[Finding]:
-    """Return a condition that is there only while there is a fault, and True then."""
+    """Return a True condition if there is a fault, and no condition otherwise."""
     return [] if fault is None else [Finding(type_, "True", fault.reason, fault.message)]
 
 
-def together(faults: Iterable[Fault]) -> Fault | None:
-    """Return the first reason with all messages, or None."""
+def merge_faults(faults: Iterable[Fault]) -> Fault | None:
+    """Merge faults into one with the first reason and all messages. Return None if there are none."""
     distinct = list(dict.fromkeys(faults))
     return Fault(distinct[0].reason, "; ".join(each.message for each in distinct)) if distinct else None
 
 
 def conditions(obj: CustomObject, before: Json, findings: Iterable[Finding], now: datetime) -> list[Json]:
-    """Return the conditions to store. One whose status is as in ``before`` keeps its time, so rest writes nothing.
+    """Return the conditions to store. An unchanged status keeps its timestamp, so a steady state causes no writes.
 
-    ``before``: the part of the object's status that holds them. Types with a domain are other programs', and stay.
+    ``before`` is the part of the object's status that holds the conditions. Types with a domain prefix belong to other
+    controllers and are preserved.
     """
     known = {each.get("type", ""): each for each in before.get("conditions") or ()}
     written = []

@@ -1,6 +1,6 @@
-"""Maintain the Gateways' Services and proxies, and the status of all objects of Gateway API.
+"""Maintain the Gateways' Services and proxies, and the status of all Gateway API objects.
 
-One key stands for all. With Gateway API switched off everything that was made here is deleted, but no user's object.
+The controller has a single key. Disabling Gateway API deletes the generated objects, but never a user's objects.
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ _ALL = Key(objects.gateways.stored_as, "", "")
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan all of it at once; ``key`` is always the same."""
+    """Reconcile all Gateway API objects at once; ``key`` is constant."""
     found = survey(view)
     placed, placements = addresses.place(view, found.gateways if found.has_pools else ())
     if not found.has_pools:
-        placements = _on_nodes(view, found)
+        placements = _node_placements(view, found)
     return Plan((*placed.writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)), placed.events)
 
 
-def _on_nodes(view: View, found: Survey) -> dict[SurveyedGateway, addresses.GatewayPlacement]:
+def _node_placements(view: View, found: Survey) -> dict[SurveyedGateway, addresses.GatewayPlacement]:
     if found.shared is None:
         return {}
-    which, fault = pods.node_proxies(settings.cluster_settings(view).spec.ingress), None
+    proxy_set, fault = pods.node_proxies(settings.cluster_settings(view).spec.ingress), None
     try:
-        secret.config_plan(view, which, ingress.node_routes(view), ())
+        secret.config_plan(view, proxy_set, ingress.node_routes(view), ())
     except secret.TooLarge as error:
         fault = Fault("NoResources", error.message)
-    serving = [pod for pod in pods.proxies(view, which) if pod.spec.containers[0].name == pods.CONTAINER]
+    serving = [pod for pod in pods.proxies(view, proxy_set) if pod.spec.containers[0].name == pods.CONTAINER]
     return shared.placements(found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    if change.key.kind in (*objects.KINDS, "ClusterSettings") or _is_made_here(change) or _matters(change, view):
+    if change.key.kind in (*objects.KINDS, "ClusterSettings") or _is_generated(change) or _is_relevant(change, view):
         yield _ALL
 
 
@@ -56,15 +56,15 @@ def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
 
 
-def _is_made_here(change: Change) -> bool:
-    """Return whether it is a proxy or its configuration, or a Gateway's Service or slice."""
+def _is_generated(change: Change) -> bool:
+    """Return whether the changed object is a proxy, its configuration, or a Gateway's Service or EndpointSlice."""
     sides = [side.obj for side in (change.before, change.after) if side is not None]
     if change.key.namespace == names.NAMESPACE and any(names.POD_LABEL in each.metadata.labels for each in sides):
         return True
     return change.key.kind in ("Service", "EndpointSlice") and any(map(addresses.is_generated, sides))
 
 
-def _matters(change: Change, view: View) -> bool:
+def _is_relevant(change: Change, view: View) -> bool:
     if change.key.kind == "Pod" or not settings.cluster_settings(view).spec.gateway.enabled:
         return False
     if change.key.kind == "CustomResourceDefinition":

@@ -1,7 +1,7 @@
-"""Decide whose a host is when Ingresses and Gateways name it: the oldest object's. "" stands for any host.
+"""Resolve hostname conflicts between Ingresses and Gateways: the oldest object wins. "" means any host.
 
-That settles two things: who gets the requests where both share the nodes' ports, and who may order a certificate, since
-every proxy answers every challenge.
+The owner of a hostname receives its requests when both share the nodes' ports. It is also the only one that can order a
+certificate for it, which matters because every proxy responds to every ACME challenge.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ KINDS = READ_KINDS | {"Ingress", "IngressClass"}
 
 
 class Claim(msgspec.Struct, frozen=True):
-    """Says who names a host since when. ``namespace``: of the Ingress, or of the listener that would serve it."""
+    """An object's claim to a hostname. ``namespace`` is that of the Ingress, or of the listener that would serve it."""
 
     seconds: float
     namespace: str
@@ -35,32 +35,37 @@ Claims = dict[str, Claim]
 
 
 class HostClaims:
-    """Holds the oldest claim to each host: of all Ingresses together, and of each Gateway that has an address.
+    """The oldest claim to each hostname, among all Ingresses and within each Gateway that has an address.
 
-    Of the hosts that both name on the nodes' ports, the Gateway has ``won`` some and ``lost`` the others.
+    ``won`` and ``lost`` hold the hostnames that both the shared Gateway and an Ingress claim, from the Gateway's point
+    of view.
     """
 
     def __init__(self, view: View) -> None:
         found = survey(view)
-        is_on = settings.cluster_settings(view).spec.ingress.enabled
-        self._of_ingresses = theirs = _oldest(_of_ingresses(served_ingresses(view) if is_on and found.gateways else ()))
-        self._of_gateways = {gateway: _oldest(_of_gateway(gateway)) for gateway in found.placed}
+        is_enabled = settings.cluster_settings(view).spec.ingress.enabled
+        self._ingress_claims = theirs = _oldest(
+            _ingress_claims(served_ingresses(view) if is_enabled and found.gateways else ())
+        )
+        self._claims_by_gateway = {gateway: _oldest(_gateway_claims(gateway)) for gateway in found.placed}
         self._shared = found.shared
-        ours = self._of_gateways[found.shared] if found.shared else {}
+        ours = self._claims_by_gateway[found.shared] if found.shared else {}
         self.won = {host: each for host, each in ours.items() if host in theirs and each.seconds < theirs[host].seconds}
         self.kept_by_ingresses = theirs.keys() - self.won.keys()
         self.lost = ours.keys() & self.kept_by_ingresses
 
     def older_claim(self, host: str, namespace: str, gateway: SurveyedGateway | None) -> Claim | None:
-        """Return the claim of another namespace that keeps an Ingress (``gateway`` None) or a listener from ``host``.
+        """Return an older claim from another namespace that denies ``host`` to a listener or Ingress (``gateway``
+        None).
 
-        A wildcard counts at another address. At the same one the more specific name has the requests.
+        A wildcard conflicts only at a different address. At the same address the more specific name receives the
+        requests.
         """
         here = (None, self._shared) if gateway in (None, self._shared) else (gateway,)
         wider = [each for each in covering(host) if each]
         claims = [
             claim
-            for place, claims in ((None, self._of_ingresses), *self._of_gateways.items())
+            for place, claims in ((None, self._ingress_claims), *self._claims_by_gateway.items())
             for name in ([host] if place in here else wider)
             if (claim := claims.get(name)) is not None
         ]
@@ -79,14 +84,14 @@ def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
     return oldest
 
 
-def _of_ingresses(ingresses: Iterable[Ingress]) -> Iterator[tuple[str, Claim]]:
+def _ingress_claims(ingresses: Iterable[Ingress]) -> Iterator[tuple[str, Claim]]:
     for ingress in ingresses:
         meta = ingress.metadata
         claim = Claim(meta.created_seconds, meta.namespace, f"Ingress {meta.namespace}/{meta.name}")
         yield from ((host, claim) for host in named_hosts(ingress))
 
 
-def _of_gateway(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:
+def _gateway_claims(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:
     def claim(by: Parsed[Any], namespace: str) -> Claim:
         return Claim(by.obj.metadata.created_seconds, namespace, str(by))
 

@@ -1,4 +1,4 @@
-"""Tell whether a change may alter what Gateways serve, without a survey: most Secrets and Services do not."""
+"""Check cheaply whether a change can affect Gateway routing. Most changes to Secrets and Services cannot."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ def changes_routes(change: Change, view: View) -> bool:
         return kind in objects.KINDS
     if kind in ("Namespace", "Node") or change.key == _CHALLENGES:
         return True
-    named = view.derived(objects.KINDS, _named)
+    referenced = view.derived(objects.KINDS, _referenced_keys)
     if kind != "EndpointSlice":
-        return change.key in named
-    # Only a Service without an address is dialled by its endpoints.
+        return change.key in referenced
+    # The proxy connects directly to endpoints only for headless Services.
     owners = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
-    services = (view.get(Service, namespace, each) for each in owners if Key("Service", namespace, each) in named)
+    services = (view.get(Service, namespace, each) for each in owners if Key("Service", namespace, each) in referenced)
     return any(each is not None and each.spec.is_headless for each in services)
 
 
-def _named(view: View) -> frozenset[Key]:
+def _referenced_keys(view: View) -> frozenset[Key]:
     return frozenset(Key(to.kind, to.namespace or source.namespace, to.name) for source, to in _references(view))
 
 

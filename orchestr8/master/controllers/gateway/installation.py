@@ -1,7 +1,7 @@
-"""Install the standard channel's definitions, the roles for its kinds and our class, where they are missing.
+"""Install the standard channel's CRDs, the roles for their kinds and our GatewayClass, if they are missing.
 
-A definition that somebody else installed or changed stays as it is, older or newer; one that an earlier release of ours
-installed is brought up to date. Switching off deletes none of this, since objects go with their definition.
+A CRD that a user installed or modified is left unchanged, whatever its version. A CRD that an earlier orchestr8 release
+installed is upgraded. Disabling Gateway API deletes none of these, because deleting a CRD deletes its objects.
 """
 
 from __future__ import annotations
@@ -37,8 +37,9 @@ WATCHED_KINDS = ("ClusterSettings", "CustomResourceDefinition", "ClusterRole", o
 _ALL = Key("CustomResourceDefinition", "", "")
 _BUNDLE = f"{GROUP}/bundle-version"
 _CHANNEL = f"{GROUP}/channel"
-_INSTALLED = "orchestr8.io/installed-bundle"  # annotation: the version that we wrote
-# Only the annotation is ours. Without any entry, server-side apply would make others' install files conflict with all.
+_INSTALLED = "orchestr8.io/installed-bundle"  # annotation: the bundle version that orchestr8 installed
+# Own only the annotation. With no managedFields entry, server-side apply of another install manifest would conflict on
+# every field.
 _MANAGED = ManagedFieldsEntry(
     manager="orchestr8",
     operation="Update",
@@ -59,12 +60,12 @@ def _role(to: str, plurals: tuple[str, ...], verbs: tuple[str, ...]) -> ClusterR
     return ClusterRole(metadata=meta, rules=(PolicyRule(api_groups=(GROUP,), resources=plurals, verbs=verbs),))
 
 
-# A Gateway takes an address or the nodes' ports, so it is for a namespace's administrator.
+# A Gateway uses an address or the nodes' ports, so only namespace administrators can write Gateways.
 _ROLES = (_role("view", _PLURALS, READ), _role("edit", _EDITED, WRITE), _role("admin", ("gateways",), WRITE))
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan all of it at once; ``key`` is always the same."""
+    """Reconcile the whole installation at once; ``key`` is constant."""
     if not settings.cluster_settings(view).spec.gateway.enabled:
         return NOTHING
     if (wake_at := new_kinds_at(view, now.wall)) is not None:
@@ -83,16 +84,16 @@ def all_keys(view: View) -> Iterable[Key]:
 
 
 def definitions() -> list[CustomResourceDefinition]:
-    """Return the definitions that ship with the program. They are large, so nothing keeps them."""
+    """Return the bundled CRDs. They are large, so they are not cached."""
     return msgspec.json.decode(lzma.decompress(PACKED.read_bytes()), type=list[CustomResourceDefinition])
 
 
 def version_fault(view: View) -> Fault | None:
-    """Return that some installed definitions are of a release that this one does not know, or None."""
+    """Return a fault if an installed CRD has an unsupported bundle version, or None."""
     installed = filter(None, (view.get(CustomResourceDefinition, "", name) for name in NAMES))
     versions = {each.metadata.annotations.get(_BUNDLE, "none") for each in installed}
-    unknown = sorted(each for each in versions if not (1, 0) <= _numbers(each)[:2] <= _numbers(VERSION)[:2])
-    text = f"the definitions have version {', '.join(unknown)}; what v1.0 to {VERSION} define of them is served"
+    unknown = sorted(each for each in versions if not (1, 0) <= _parse_version(each)[:2] <= _parse_version(VERSION)[:2])
+    text = f"the installed CRDs have version {', '.join(unknown)}; only features of v1.0 to {VERSION} are supported"
     return Fault("UnsupportedVersion", text) if unknown else None
 
 
@@ -113,7 +114,7 @@ def _is_ours_and_older(definition: CustomResourceDefinition) -> bool:
     annotations = definition.metadata.annotations
     version = annotations.get(_BUNDLE, "")
     is_ours = annotations.get(_INSTALLED) == version and annotations.get(_CHANNEL) == "standard"
-    return is_ours and _numbers(version) < _numbers(VERSION)
+    return is_ours and _parse_version(version) < _parse_version(VERSION)
 
 
 def _class_writes(view: View) -> Iterator[Write]:
@@ -129,5 +130,5 @@ def _class_writes(view: View) -> Iterator[Write]:
         )
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"[0-9]{1,9}", version)))

@@ -1,4 +1,4 @@
-"""Tell Gateways, ListenerSets and routes what of them the proxies' configuration has no room for. Pure."""
+"""Warn Gateways, ListenerSets and routes about parts omitted because the proxy configuration is full. Pure."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from typing import Any
 from orchestr8.master.controllers.gateway.objects import Parsed
 from orchestr8.master.controllers.gateway.survey import SurveyedGateway, survey
 from orchestr8.master.controllers.proxy.secret import NO_ROOM
-from orchestr8.master.controllers.routes.room import Holding
+from orchestr8.master.controllers.routes.room import ConfigEntry
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 
 
-def no_room_events(view: View, left_out: Collection[Holding]) -> Iterator[PlannedEvent]:
-    """Yield an event for each object that has lost something, on the proxies that serve Gateways."""
-    lost: dict[Parsed[Any], str] = {}
+def config_full_events(view: View, left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
+    """Yield an event for each object with a host or certificate that was omitted from the proxy configuration."""
+    omitted: dict[Parsed[Any], str] = {}
     for gateway in survey(view).placed if left_out else ():
-        for owner, name in _named(gateway):
-            if Holding(owner.namespace, name) in left_out:
-                lost.setdefault(owner, name or "any host")
-    for owner, name in lost.items():
-        yield PlannedEvent(owner.obj, "Warning", "TooMuch", f"{name} is left out: {NO_ROOM}")
+        for owner, name in _hosts_and_secrets(gateway):
+            if ConfigEntry(owner.namespace, name) in left_out:
+                omitted.setdefault(owner, name or "any host")
+    for owner, name in omitted.items():
+        yield PlannedEvent(owner.obj, "Warning", "TooMuch", f"{name} is not served: {NO_ROOM}")
 
 
-def _named(gateway: SurveyedGateway) -> Iterator[tuple[Parsed[Any], str]]:
+def _hosts_and_secrets(gateway: SurveyedGateway) -> Iterator[tuple[Parsed[Any], str]]:
     for listener in gateway.accepted:
         yield listener.owner, listener.spec.hostname
         yield from ((listener.owner, each.secret) for each in listener.certificates)

@@ -1,6 +1,6 @@
-"""Read the objects of Gateway API, which reach controllers as custom objects, once for each change of their kind.
+"""Typed views of Gateway API objects, parsed from custom objects once per change of their kind.
 
-Only what is served is declared. Defaults repeat those of the definitions, since an older release may lack one.
+Only supported fields are declared. The CRDs' defaults are repeated here, because older CRDs may lack some.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class TargetRef(_Part, frozen=True, kw_only=True):
-    """Names an object. Without ``namespace`` it lies beside the one that refers to it."""
+    """A reference to an object. ``namespace`` defaults to that of the referring object."""
 
     name: str
     group: str = ""
@@ -53,14 +53,14 @@ class RouteKind(_Part, frozen=True, kw_only=True):
 
 
 class Allowed(_Part, frozen=True, kw_only=True):
-    """Says which routes a listener takes, or which ListenerSets a Gateway."""
+    """The routes that a listener allows, or the ListenerSets that a Gateway allows."""
 
     namespaces: Namespaces = Namespaces()
     kinds: tuple[RouteKind, ...] = ()
 
 
 class ListenerTls(_Part, frozen=True, kw_only=True):
-    """Says how TLS ends. ``frontend_validation`` is of older experimental definitions, and only refused."""
+    """TLS settings. ``frontend_validation`` comes from older experimental CRDs and is parsed only to reject it."""
 
     mode: str = "Terminate"
     frontend_validation: Any = None
@@ -141,7 +141,7 @@ class ListenerSetSpec(_Part, frozen=True, kw_only=True):
 
 
 class NamedValue(_Part, frozen=True, kw_only=True):
-    """Holds a header or query parameter; ``type`` says how a match compares it."""
+    """A header or query parameter. ``type`` is the match type."""
 
     name: str
     value: str
@@ -179,7 +179,7 @@ class PathModifier(_Part, frozen=True, kw_only=True):
 
 
 class UrlChange(_Part, frozen=True, kw_only=True):
-    """Holds a redirect, or a rewrite, which has only ``hostname`` and ``path``."""
+    """A redirect or a rewrite. A rewrite uses only ``hostname`` and ``path``."""
 
     scheme: str = ""
     hostname: str = ""
@@ -219,7 +219,7 @@ class RouteTimeouts(_Part, frozen=True, kw_only=True):
 
 
 class RouteRule(_Part, frozen=True, kw_only=True):
-    """Holds a rule of any kind of route. The last two fields are the experimental channel's, and only refused."""
+    """A rule of any route kind. The last two fields are experimental and are parsed only to reject them."""
 
     matches: tuple[RouteMatch, ...] = ()
     filters: tuple[Filter, ...] = ()
@@ -267,7 +267,7 @@ Spec = TypeVar("Spec")
 
 
 class Parsed(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
-    """Holds a stored object with its spec read. It equals only itself, so that it can be a key."""
+    """A stored object with its parsed spec. It compares by identity, so it can be a dict key."""
 
     obj: CustomObject
     spec: Spec
@@ -286,7 +286,7 @@ class Parsed(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
 
     @property
     def age(self) -> tuple[float, str]:
-        """Return what decides every conflict: the older wins, and of two as old the first in the alphabet."""
+        """Return the sort key for conflicts: the older object wins, and ties are broken alphabetically."""
         return self.obj.metadata.created_seconds, f"{self.namespace}/{self.name}"
 
     def __str__(self) -> str:
@@ -294,7 +294,7 @@ class Parsed(msgspec.Struct, Generic[Spec], frozen=True, eq=False):
 
 
 class KindReader(Generic[Spec]):
-    """Returns the objects of one kind when called, the oldest first. ``stored_as`` is the kind's name in the state."""
+    """Callable that returns the objects of one kind, oldest first. ``stored_as`` is the kind's name in the store."""
 
     def __init__(self, kind: str, spec: type[Spec]) -> None:
         self.stored_as = f"{kind}.{GROUP}"
@@ -307,7 +307,7 @@ class KindReader(Generic[Spec]):
 def _read(kind: str, spec: type[Spec], view: View) -> list[Parsed[Spec]]:
     resources = []
     for stored in view.stored_list(kind):
-        # Only a definition that is not Gateway API's lets such an object in; it must not cost the others anything.
+        # Only a non-standard CRD admits an invalid object. Skip it so that it does not break the others.
         with contextlib.suppress(msgspec.ValidationError):
             if isinstance(stored.obj, CustomObject):
                 resources.append(Parsed(stored.obj, msgspec.convert(stored.obj.spec, spec)))

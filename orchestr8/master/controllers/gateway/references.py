@@ -1,7 +1,7 @@
-"""Follow what objects of Gateway API refer to: namespaces that may attach, grants, certificates and authorities.
+"""Resolve Gateway API references: allowed namespaces, ReferenceGrants, certificates and CA certificates.
 
-A reference into another namespace needs a ReferenceGrant there. It is asked for first, so that no status tells whether
-the target exists.
+A cross-namespace reference needs a ReferenceGrant in the target namespace. The grant is checked first, so that a status
+never reveals whether the target exists.
 """
 
 from __future__ import annotations
@@ -13,30 +13,30 @@ from orchestr8.api import selectors
 from orchestr8.api.config import ConfigMap, Namespace, Secret
 from orchestr8.errors import BadRequest
 from orchestr8.master.controllers.gateway import GROUP, objects
-from orchestr8.master.controllers.gateway.conditions import Fault, together
+from orchestr8.master.controllers.gateway.conditions import Fault, merge_faults
 from orchestr8.master.controllers.gateway.objects import Namespaces, Parsed, TargetRef
 from orchestr8.master.controllers.routes.certificates import authorities_problem, read_certificate
 from orchestr8.master.controllers.routes.model import Certificate
 from orchestr8.store.view import View
 
-_AUTHORITIES = "ca.crt"
-_Grant = tuple[str, str, str, str, str]  # kind and namespace that refer; kind, namespace and name ("": all) referred to
+_CA_KEY = "ca.crt"
+_Grant = tuple[str, str, str, str, str]  # source kind and namespace; target kind, namespace and name ("" for all)
 
 
 def allows(view: View, allowed: Namespaces, default: str, home: str, namespace: str) -> bool:
-    """Return whether something of the namespace ``home`` takes objects of ``namespace``."""
+    """Return whether an object in the namespace ``home`` allows objects from ``namespace``."""
     source = allowed.from_ or default
     if source != "Selector":
         return source == "All" or (source == "Same" and namespace == home)
     stored = view.get(Namespace, "", namespace)
     try:
         return stored is not None and selectors.from_object(allowed.selector).matches(stored.metadata.labels)
-    except BadRequest:  # the definition lets any operator in
+    except BadRequest:  # the CRD does not validate the selector's operator
         return False
 
 
 def grant_fault(view: View, source: Parsed[Any], target: TargetRef) -> Fault | None:
-    """Return that ``source`` may not refer to an object of the core group, or None."""
+    """Return a fault if ``source`` is not permitted to reference the core-group ``target``, or None."""
     if target.namespace in ("", source.namespace):
         return None
     granted = view.derived(frozenset({objects.grants.stored_as}), _grants)
@@ -46,8 +46,8 @@ def grant_fault(view: View, source: Parsed[Any], target: TargetRef) -> Fault | N
         return None
     return Fault(
         "RefNotPermitted",
-        f"no ReferenceGrant in namespace {target.namespace} lets a {source.kind} of {source.namespace}"
-        f" refer to {target.kind} {target.name}",
+        f"no ReferenceGrant in namespace {target.namespace} allows a {source.kind} in {source.namespace} to "
+        f"reference {target.kind} {target.name}",
     )
 
 
@@ -66,7 +66,7 @@ def kind_text(reference: TargetRef) -> str:
 
 
 def certificate(view: View, source: Parsed[Any], reference: TargetRef, invalid: str) -> Certificate | Fault:
-    """Return the certificate and key of a Secret. ``invalid``: the reason if there is none."""
+    """Return the certificate and key from a Secret, or a fault with the reason ``invalid``."""
     if kind_text(reference) != "Secret":
         return Fault(invalid, f"a certificate must be in a Secret, not in a {kind_text(reference)}")
     if fault := grant_fault(view, source, reference):
@@ -79,23 +79,23 @@ def certificate(view: View, source: Parsed[Any], reference: TargetRef, invalid: 
 def authorities(
     view: View, source: Parsed[Any], references: Iterable[TargetRef], wrong_kind: str
 ) -> tuple[str, Fault | None]:
-    """Return the PEM of those that can be read, and what is wrong with the others."""
-    found = [_authority(view, source, each, wrong_kind) for each in references]
+    """Return the PEM of the readable CA certificates, and a fault that describes the others."""
+    found = [_read_ca_certificate(view, source, each, wrong_kind) for each in references]
     pem = "\n".join(each for each in found if isinstance(each, str))
-    return pem, together(each for each in found if isinstance(each, Fault))
+    return pem, merge_faults(each for each in found if isinstance(each, Fault))
 
 
-def _authority(view: View, source: Parsed[Any], reference: TargetRef, wrong_kind: str) -> str | Fault:
+def _read_ca_certificate(view: View, source: Parsed[Any], reference: TargetRef, wrong_kind: str) -> str | Fault:
     kind, namespace = kind_text(reference), reference.namespace or source.namespace
     if kind not in ("ConfigMap", "Secret"):
-        return Fault(wrong_kind, f"authorities must be in a ConfigMap or a Secret, not in a {kind}")
+        return Fault(wrong_kind, f"CA certificates must be in a ConfigMap or a Secret, not in a {kind}")
     if fault := grant_fault(view, source, reference):
         return fault
     stored = view.stored(kind, namespace, reference.name)
     if stored is None or not isinstance(stored.obj, ConfigMap | Secret):
         problem = "does not exist"
-    elif not (entry := stored.obj.data.get(_AUTHORITIES)):
-        problem = f"has no entry {_AUTHORITIES}"
+    elif not (entry := stored.obj.data.get(_CA_KEY)):
+        problem = f"has no key {_CA_KEY}"
     else:
         pem = entry if isinstance(entry, str) else entry.decode(errors="replace")
         if not (problem := authorities_problem(pem)):

@@ -1,7 +1,7 @@
-"""Turn the rules of an HTTPRoute, GRPCRoute or TLSRoute into those of the route model, each rule by itself.
+"""Translate the rules of an HTTPRoute, GRPCRoute or TLSRoute into the route model, one rule at a time.
 
-A backend that cannot be had answers 500 for its share. So does a whole rule with a filter that is not served: were it
-left out, its requests would reach a rule that lacks the filter.
+An unresolved backend responds with 500 for its share of requests. A rule with an unsupported filter responds with 500
+for all of them, because omitting the rule would send its requests to another rule that lacks the filter.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from orchestr8.api.durations import parse_seconds
 from orchestr8.api.network.service import Service
 from orchestr8.master.controllers.gateway import references
 from orchestr8.master.controllers.gateway.backend_tls import BackendPolicies
-from orchestr8.master.controllers.gateway.conditions import Fault, together
+from orchestr8.master.controllers.gateway.conditions import Fault, merge_faults
 from orchestr8.master.controllers.gateway.objects import (
     BackendRef,
     Filter,
@@ -36,8 +36,8 @@ from orchestr8.master.controllers.routes import model
 from orchestr8.master.controllers.routes.backends import service_backend
 from orchestr8.store.view import View
 
-_OF_BACKENDS = ("RequestHeaderModifier", "ResponseHeaderModifier")
-_OF_RULES = (*_OF_BACKENDS, "RequestRedirect", "URLRewrite", "CORS")
+_BACKEND_FILTERS = ("RequestHeaderModifier", "ResponseHeaderModifier")
+_RULE_FILTERS = (*_BACKEND_FILTERS, "RequestRedirect", "URLRewrite", "CORS")
 _REGEX = "RegularExpression"
 _ANY_NAME = "[^/]+"
 
@@ -45,9 +45,9 @@ Part = TypeVar("Part", model.Rule, model.RuleBackend)
 
 
 class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a route does. ``dropped``: why some rules are not followed; ``refusal``: why none is.
+    """The translated rules of a route.
 
-    ``services``: namespace and name of those that it leads to.
+    ``dropped``: why some rules are invalid. ``refusal``: why all are. ``services``: (namespace, name) of its backends.
     """
 
     rules: tuple[model.Rule, ...]
@@ -84,13 +84,13 @@ def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies)
             rules.append(rule)
         elif not rule_problem(failing):
             rules.append(failing)
-    is_useless = len(dropped) == len(route.spec.rules)
+    all_dropped = len(dropped) == len(route.spec.rules)
     return RouteRules(
         rules=tuple(rules),
         services=frozenset(services),
-        unresolved=together(unresolved),
-        dropped=None if is_useless else together(dropped),
-        refusal=together(dropped) if is_useless else None,
+        unresolved=merge_faults(unresolved),
+        dropped=None if all_dropped else merge_faults(dropped),
+        refusal=merge_faults(dropped) if all_dropped else None,
     )
 
 
@@ -112,7 +112,7 @@ def _backend(
         return Fault("RefNotPermitted", backend.problem)
     port = next((each for each in ports if each.protocol in (None, "TCP")), None)
     if ports and port is None:
-        return Fault("UnsupportedProtocol", f"port {reference.port} of service {namespace}/{name} is not for TCP")
+        return Fault("UnsupportedProtocol", f"port {reference.port} of service {namespace}/{name} is not a TCP port")
     if route.kind == "TLSRoute":
         backend = replace(backend, http2=False, tls=None)
     elif route.kind == "GRPCRoute":
@@ -126,23 +126,23 @@ def _backend(
 def _extensions(spec: RouteRule) -> Iterator[Fault]:
     for each in (*spec.filters, *(each for backend in spec.backend_refs for each in backend.filters)):
         if each.extension_ref is not None:
-            yield Fault("InvalidKind", f"a filter of kind {references.kind_text(each.extension_ref)} is not known")
+            yield Fault("InvalidKind", f"filters of kind {references.kind_text(each.extension_ref)} are not supported")
 
 
 def _unsupported(spec: RouteRule, rule: model.Rule) -> Fault | None:
-    names = [f"the filter {each.type}" for each in spec.filters if each.type not in (*_OF_RULES, "ExtensionRef")]
+    names = [f"the filter {each.type}" for each in spec.filters if each.type not in (*_RULE_FILTERS, "ExtensionRef")]
     names += [
-        f"the filter {each.type} of a backend"
+        f"the filter {each.type} on a backend"
         for backend in spec.backend_refs
         for each in backend.filters
-        if each.type not in (*_OF_BACKENDS, "ExtensionRef")
+        if each.type not in (*_BACKEND_FILTERS, "ExtensionRef")
     ]
     experimental = (("retry", spec.retry), ("sessionPersistence", spec.session_persistence))
     names += [name for name, value in experimental if value is not None]
     if names:
-        return Fault("UnsupportedValue", f"{names[0]} is not served")
+        return Fault("UnsupportedValue", f"{names[0]} is not supported")
     if {"RequestRedirect", "URLRewrite"} <= {each.type for each in spec.filters}:
-        return Fault("IncompatibleFilters", "it cannot both redirect and rewrite")
+        return Fault("IncompatibleFilters", "a rule cannot both redirect and rewrite")
     problem = rule_problem(rule)
     return Fault("UnsupportedValue", problem) if problem else None
 
@@ -160,7 +160,7 @@ def _match(spec: RouteMatch) -> model.Match:
 
 
 def _with_method(match: model.Match, spec: GrpcMethod) -> model.Match:
-    """Return the match for the path /SERVICE/METHOD, by which gRPC calls a method."""
+    """Return the match for /SERVICE/METHOD, the path of a gRPC call."""
     if spec.type == _REGEX:
         service, method = (
             each.removeprefix("^").removesuffix("$") or _ANY_NAME for each in (spec.service, spec.method)
@@ -174,7 +174,7 @@ def _with_method(match: model.Match, spec: GrpcMethod) -> model.Match:
 
 
 def _values(values: Sequence[NamedValue], *, fold: bool) -> tuple[model.ValueMatch, ...]:
-    """Return the first of each name. ``fold``: names are the same in any case."""
+    """Return a match for the first value of each name. ``fold`` makes names case-insensitive."""
     first: dict[str, NamedValue] = {}
     for each in values:
         first.setdefault(each.name.lower() if fold else each.name, each)
@@ -228,7 +228,7 @@ def _path(spec: PathModifier | None) -> model.PathChange | None:
 
 
 def _timeouts(spec: RouteTimeouts) -> model.Timeouts:
-    """Return the shorter of the two; 0 is no bound. Without retries a request is one request to a backend."""
+    """Use the shorter of the two timeouts; 0 disables one. Without retries, both cover a single backend request."""
     seconds = [parse_seconds(each) for each in (spec.request, spec.backend_request) if each]
     if not (bound := min(filter(None, seconds), default=0)):
         return model.Timeouts(silence_seconds=0 if seconds else None)

@@ -1,7 +1,7 @@
-"""Write the status of classes, Gateways, ListenerSets, routes and policies from the survey.
+"""Compute the status of GatewayClasses, Gateways, ListenerSets, routes and policies from the survey.
 
-Each is made anew from the whole state, so none goes stale, and it is written only if it differs. In the status of a
-route or a policy each controller has entries of its own: those of others stay as they are, where they are.
+Every status is recomputed from the full state, so it cannot become stale, and is written only if it changed. In the
+status of a route or policy, the entries of other controllers keep their content and position.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from orchestr8.api.custom.object import with_status
 from orchestr8.master import settings
 from orchestr8.master.controllers.gateway import CONTROLLER, GROUP, objects
 from orchestr8.master.controllers.gateway.addresses import GatewayPlacement
-from orchestr8.master.controllers.gateway.conditions import Fault, Finding, Json, conditions, unless, warning
+from orchestr8.master.controllers.gateway.conditions import Fault, Finding, Json, condition_unless, conditions, warning
 from orchestr8.master.controllers.gateway.installation import version_fault
 from orchestr8.master.controllers.gateway.listeners import INSECURE, CheckedListener
 from orchestr8.master.controllers.gateway.objects import Parsed
@@ -46,12 +46,13 @@ SUPPORTED_FEATURES = (
     *("TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
 )
 _NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses")
-HOST_CONFLICT = "HostConflict"  # our own condition: an older Ingress has the host
-_OFF = "Gateway API is switched off: set spec.gateway.enabled of the ClusterSettings"
-_NOWHERE = GatewayPlacement(fault=Fault("NoResources", "the proxies have no port left"))  # or it is not accepted
-_ADDRESSES_MAX, _ANCESTORS_MAX, _PARENTS_MAX = 16, 16, 32  # as the definitions have them
+HOST_CONFLICT = "HostConflict"  # orchestr8's own condition: an older Ingress owns the host
+_DISABLED_MESSAGE = "Gateway API is disabled: set spec.gateway.enabled in ClusterSettings"
+# also used for Gateways that are not accepted
+_UNPLACED = GatewayPlacement(fault=Fault("NoResources", "the proxies have no free port"))
+_ADDRESSES_MAX, _ANCESTORS_MAX, _PARENTS_MAX = 16, 16, 32  # the CRDs' limits
 
-Entries = Iterable[tuple[Json, Sequence[Finding]]]  # a parent or an ancestor, and the conditions for it
+Entries = Iterable[tuple[Json, Sequence[Finding]]]  # a parent or ancestor reference, and its conditions
 Statuses = Iterator[tuple[Parsed[Any], Json]]
 
 
@@ -62,114 +63,133 @@ def status_writes(
     lost: Collection[str],
     now: datetime,
 ) -> list[UpdateStatus]:
-    """Return the writes for all that differ. ``lost``: hosts of the shared Gateway that an Ingress has."""
-    is_on = settings.cluster_settings(view).spec.gateway.enabled
-    statuses = [*_of_classes(view, found, now)] if is_on else [*_switched_off(view, now)]
+    """Return writes for the changed statuses. ``lost``: the shared Gateway's hosts that an Ingress owns."""
+    is_enabled = settings.cluster_settings(view).spec.gateway.enabled
+    statuses = [*_class_statuses(view, found, now)] if is_enabled else [*_disabled_statuses(view, now)]
     for gateway in found.gateways:
-        placement = placements.get(gateway, _NOWHERE)
-        statuses += _of_gateway(gateway, placement, lost if gateway is found.shared else (), now)
-    statuses += [*_of_routes(view, found, lost, now), *_of_policies(view, found, now)]
-    return [UpdateStatus(with_status(each.obj, status)) for each, status in statuses if status != _before(each)]
+        placement = placements.get(gateway, _UNPLACED)
+        statuses += _gateway_statuses(gateway, placement, lost if gateway is found.shared else (), now)
+    statuses += [*_route_statuses(view, found, lost, now), *_policy_statuses(view, found, now)]
+    return [UpdateStatus(with_status(each.obj, status)) for each, status in statuses if status != _stored_status(each)]
 
 
-def _before(resource: Parsed[Any]) -> Json:
+def _stored_status(resource: Parsed[Any]) -> Json:
     return resource.obj.status or {}
 
 
 def _conditions(resource: Parsed[Any], findings: Iterable[Finding], now: datetime) -> Json:
-    return {"conditions": conditions(resource.obj, _before(resource), findings, now)}
+    return {"conditions": conditions(resource.obj, _stored_status(resource), findings, now)}
 
 
-def _switched_off(view: View, now: datetime) -> Statuses:
+def _disabled_statuses(view: View, now: datetime) -> Statuses:
     gateways = {(each.kind, each.namespace, each.name): each for each in our_gateways(view)}
     sets = [each for each in objects.listener_sets(view) if parent_key(each, each.spec.parent_ref) in gateways]
-    pending = [Finding(type_, "Unknown", "Pending", _OFF) for type_ in ("Accepted", "Programmed")]
+    pending = [Finding(type_, "Unknown", "Pending", _DISABLED_MESSAGE) for type_ in ("Accepted", "Programmed")]
     yield from ((each, _conditions(each, pending[:1], now)) for each in our_classes(view).values())
     yield from ((each, _conditions(each, pending, now)) for each in gateways.values())
     yield from ((each, _conditions(each, pending, now)) for each in sets)
 
 
-def _of_classes(view: View, found: Survey, now: datetime) -> Statuses:
+def _class_statuses(view: View, found: Survey, now: datetime) -> Statuses:
     features = [{"name": name} for name in SUPPORTED_FEATURES if found.has_pools or name not in _NEED_POOLS]
     for each in our_classes(view).values():
-        accepted = unless("Accepted", parameters_fault(each.spec.parameters_ref))
-        findings = (accepted, unless("SupportedVersion", version_fault(view)))
+        accepted = condition_unless("Accepted", parameters_fault(each.spec.parameters_ref))
+        findings = (accepted, condition_unless("SupportedVersion", version_fault(view)))
         yield each, {**_conditions(each, findings, now), "supportedFeatures": features}
 
 
-def _of_gateway(
+def _gateway_statuses(
     gateway: SurveyedGateway, placement: GatewayPlacement, lost: Collection[str], now: datetime
 ) -> Statuses:
     resource = gateway.resource
     own = gateway.listeners[resource]
-    refusal = gateway.refusal or (None if gateway.accepted else _not_valid(own))
-    idle = Fault("Invalid", refusal.message) if refusal else placement.fault
-    nothing = (
-        None if any(each.fault is None for each in gateway.accepted) else Fault("Invalid", "no listener can serve")
+    refusal = gateway.refusal or (None if gateway.accepted else _invalid_listeners_fault(own))
+    unprogrammed = Fault("Invalid", refusal.message) if refusal else placement.fault
+    no_listener = (
+        None
+        if any(each.fault is None for each in gateway.accepted)
+        else Fault("Invalid", "no listener can serve traffic")
     )
     unresolved = [each.spec.name for each in own if each.unresolved]
-    of_listeners = Fault("ListenersNotResolved", f"see listeners {', '.join(unresolved)}") if unresolved else None
+    refs_fault = (
+        Fault("ListenersNotResolved", f"check the status of listeners {', '.join(unresolved)}") if unresolved else None
+    )
     is_insecure = any(each.mode == INSECURE for each in resource.spec.tls.frontend.validations)
-    insecure = Fault("ConfigurationChanged", "clients without a valid certificate are let in") if is_insecure else None
+    insecure = (
+        Fault("ConfigurationChanged", "clients without a valid certificate are accepted") if is_insecure else None
+    )
     findings = [
         _accepted(refusal, own),
-        unless("Programmed", idle or nothing),
-        unless("ResolvedRefs", shown if isinstance(shown := gateway.client_certificate, Fault) else of_listeners),
+        condition_unless("Programmed", unprogrammed or no_listener),
+        condition_unless("ResolvedRefs", cert if isinstance(cert := gateway.client_certificate, Fault) else refs_fault),
         *warning("InsecureFrontendValidationMode", insecure),
     ]
     attached = 0
     for owner, listeners in gateway.listeners.items():
         if owner is resource:
             continue
-        fault = None if any(each.fault is None for each in listeners) else _not_valid(listeners)
+        fault = None if any(each.fault is None for each in listeners) else _invalid_listeners_fault(listeners)
         fault = Fault("ParentNotAccepted", gateway.refusal.message) if gateway.refusal else fault
         attached += fault is None
-        of_set = (_accepted(fault, listeners), unless("Programmed", fault or _pending(idle)))
-        yield owner, {**_conditions(owner, of_set, now), "listeners": _of_listeners(gateway, owner, idle, lost, now)}
+        set_findings = (_accepted(fault, listeners), condition_unless("Programmed", fault or _pending(unprogrammed)))
+        yield (
+            owner,
+            {
+                **_conditions(owner, set_findings, now),
+                "listeners": _listener_statuses(gateway, owner, unprogrammed, lost, now),
+            },
+        )
     for owner in gateway.outsiders:
-        fault = Fault("NotAllowed", f"spec.allowedListeners of {resource} does not take namespace {owner.namespace}")
-        yield owner, _conditions(owner, (unless("Accepted", fault), unless("Programmed", fault)), now)
+        fault = Fault("NotAllowed", f"spec.allowedListeners of {resource} does not allow namespace {owner.namespace}")
+        yield (
+            owner,
+            _conditions(owner, (condition_unless("Accepted", fault), condition_unless("Programmed", fault)), now),
+        )
     addresses = [{"type": "IPAddress", "value": each} for each in placement.addresses[:_ADDRESSES_MAX]]
     status = {
         **_conditions(resource, findings, now),
         **({"addresses": addresses} if addresses else {}),
-        "listeners": _of_listeners(gateway, resource, idle, lost, now),
+        "listeners": _listener_statuses(gateway, resource, unprogrammed, lost, now),
         "attachedListenerSets": attached,
     }
     yield resource, status
 
 
-def _not_valid(listeners: Sequence[CheckedListener]) -> Fault | None:
+def _invalid_listeners_fault(listeners: Sequence[CheckedListener]) -> Fault | None:
     texts = [f"listener {each.spec.name}: {fault.message}" for each in listeners if (fault := each.fault)]
     return Fault("ListenersNotValid", "; ".join(texts)) if texts else None
 
 
 def _accepted(refusal: Fault | None, listeners: Sequence[CheckedListener]) -> Finding:
-    """Return the condition, which names the listeners that do not serve also while it is True."""
-    partly = None if refusal else _not_valid(listeners)
-    return Finding("Accepted", "True", partly.reason, partly.message) if partly else unless("Accepted", refusal)
+    """Return the Accepted condition, which lists invalid listeners even when it is True."""
+    partly = None if refusal else _invalid_listeners_fault(listeners)
+    return (
+        Finding("Accepted", "True", partly.reason, partly.message) if partly else condition_unless("Accepted", refusal)
+    )
 
 
-def _pending(idle: Fault | None) -> Fault | None:
-    return idle and Fault("Pending", idle.message)
+def _pending(unprogrammed: Fault | None) -> Fault | None:
+    return unprogrammed and Fault("Pending", unprogrammed.message)
 
 
 def _host_conflict(hosts: Iterable[str], lost: Collection[str]) -> list[Finding]:
     taken = ", ".join(dict.fromkeys(host or "any host" for host in hosts if host in lost))
-    fault = Fault("OlderIngress", f"{taken} is served by an older Ingress until that is deleted") if taken else None
+    fault = (
+        Fault("OlderIngress", f"{taken} is served by an older Ingress until that Ingress is deleted") if taken else None
+    )
     return warning(HOST_CONFLICT, fault)
 
 
-def _of_listeners(
-    gateway: SurveyedGateway, owner: Parsed[Any], idle: Fault | None, lost: Collection[str], now: datetime
+def _listener_statuses(
+    gateway: SurveyedGateway, owner: Parsed[Any], unprogrammed: Fault | None, lost: Collection[str], now: datetime
 ) -> list[Json]:
-    before = {each.get("name"): each for each in _before(owner).get("listeners") or ()}
+    before = {each.get("name"): each for each in _stored_status(owner).get("listeners") or ()}
     statuses = []
     for listener in gateway.listeners[owner]:
         findings = [
-            unless("Accepted", listener.refusal),
-            unless("Programmed", listener.fault or _pending(idle)),
-            unless("ResolvedRefs", listener.unresolved),
+            condition_unless("Accepted", listener.refusal),
+            condition_unless("Programmed", listener.fault or _pending(unprogrammed)),
+            condition_unless("ResolvedRefs", listener.unresolved),
             *(warning("Conflicted", listener.conflict) or [Finding("Conflicted", "False", "NoConflicts")]),
             *warning("OverlappingTLSConfig", listener.overlap),
             *_host_conflict(filter(None, [listener.spec.hostname]), lost),
@@ -185,14 +205,14 @@ def _of_listeners(
     return statuses
 
 
-def _of_routes(view: View, found: Survey, lost: Collection[str], now: datetime) -> Statuses:
+def _route_statuses(view: View, found: Survey, lost: Collection[str], now: datetime) -> Statuses:
     entries: dict[Parsed[Any], list[tuple[Json, list[Finding]]]] = {}
     for route in found.routes:
         for index, parent in route.parents.items():
             hosts = [host for each in parent.hosts.values() for host in each]
             findings = [
-                unless("Accepted", parent.refusal),
-                unless("ResolvedRefs", route.rules.unresolved),
+                condition_unless("Accepted", parent.refusal),
+                condition_unless("ResolvedRefs", route.rules.unresolved),
                 *warning("PartiallyInvalid", None if parent.refusal else route.rules.dropped),
                 *_host_conflict(hosts, lost if parent.gateway is found.shared else ()),
             ]
@@ -201,8 +221,8 @@ def _of_routes(view: View, found: Survey, lost: Collection[str], now: datetime) 
         yield each, _with_entries(each, "parents", "parentRef", entries.get(each, ()), _PARENTS_MAX, now)
 
 
-def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
-    users: dict[tuple[str, str], set[Parsed[Any]]] = {}  # a Service -> the Gateways that lead to it
+def _policy_statuses(view: View, found: Survey, now: datetime) -> Statuses:
+    users: dict[tuple[str, str], set[Parsed[Any]]] = {}  # Service -> the Gateways that route to it
     for route in found.routes:
         for service in route.rules.services:
             users.setdefault(service, set()).update(
@@ -213,7 +233,7 @@ def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
         gateways = sorted(
             {each for service in policy.services for each in users.get(service, ())}, key=lambda each: each.age
         )
-        findings = [unless("Accepted", policy.refusal), unless("ResolvedRefs", policy.unresolved)]
+        findings = [condition_unless("Accepted", policy.refusal), condition_unless("ResolvedRefs", policy.unresolved)]
         entries[policy.resource] = [
             ({"group": GROUP, "kind": each.kind, "namespace": each.namespace, "name": each.name}, findings)
             for each in gateways
@@ -223,8 +243,8 @@ def _of_policies(view: View, found: Survey, now: datetime) -> Statuses:
 
 
 def _with_entries(resource: Parsed[Any], field: str, key: str, ours: Entries, at_most: int, now: datetime) -> Json:
-    """Return the status with exactly these entries of ours in its list ``field``, as far as there is room."""
-    before = _before(resource)
+    """Return the status with our entries in the list ``field`` replaced by ``ours``, up to the size limit."""
+    before = _stored_status(resource)
     wanted = {_identity(reference): (reference, findings) for reference, findings in ours}
 
     def entry(identity: bytes, old: Json) -> Json:

@@ -1,7 +1,7 @@
-"""Survey all objects of our classes at once: which Gateways there are, their listeners, and the routes on each.
+"""Resolve all objects of our GatewayClasses at once: the Gateways, their listeners and the attached routes.
 
-Plan, status, problems and certificate orders all read this one result, which is kept until something in it changes.
-Objects of other controllers' classes are not in it.
+The plan, the statuses, the problem list and certificate orders all read this result, which is cached until an input
+changes. It excludes objects of other controllers' classes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ READ_KINDS = objects.KINDS | {"ClusterSettings", "ConfigMap", "EndpointSlice", "
 
 
 class RouteAttachment(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what became of one of a route's parentRefs. ``hosts``: what the route has on each listener."""
+    """The result of attaching a route to one of its parentRefs. ``hosts``: its hostnames on each listener."""
 
     reference: ParentRef
     gateway: SurveyedGateway
@@ -46,7 +46,7 @@ class RouteAttachment(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
-    """Holds a route that names a parent of ours. ``parents``: by the place in its parentRefs."""
+    """A route that references one of our Gateways. ``parents`` is keyed by the index in its parentRefs."""
 
     resource: Parsed[RouteSpec]
     rules: RouteRules
@@ -54,10 +54,11 @@ class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
 
 
 class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
-    """Holds a Gateway of one of our classes.
+    """A Gateway of one of our classes.
 
-    ``listeners``: its own, then those of each ListenerSet that it takes. ``outsiders``: those that it does not take.
-    ``routes``: for each listener, the oldest first, with their hosts. ``client_certificate``: shown to backends.
+    ``listeners``: its own, then those of each allowed ListenerSet. ``outsiders``: the ListenerSets that it does not
+    allow. ``routes``: each listener's routes, oldest first, with their hostnames. ``client_certificate``: presented to
+    backends.
     """
 
     resource: Parsed[GatewaySpec]
@@ -69,11 +70,11 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
 
     @property
     def accepted(self) -> list[CheckedListener]:
-        """Return the listeners that have their port and host, even if their certificate has yet to come."""
+        """Return the listeners that hold their port and hostname, even if their certificate is still missing."""
         return [each for own in self.listeners.values() for each in own if not each.refusal and not self.refusal]
 
     def served(self) -> Iterator[model.Listener]:
-        """Yield its listeners for the proxy, on the ports that clients know."""
+        """Yield the Gateway's listeners for the proxy, with their public ports."""
         for listener in self.accepted:
             if listener.fault is None:
                 yield model.Listener(
@@ -98,18 +99,18 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
         )
 
     def _with_client_certificate(self, rule: model.Rule) -> model.Rule:
-        if not isinstance(shown := self.client_certificate, model.Certificate):
+        if not isinstance(cert := self.client_certificate, model.Certificate):
             return rule
         backends = (
-            replace(each, tls=each.tls and replace(each.tls, client_certificate=shown)) for each in rule.backends
+            replace(each, tls=each.tls and replace(each.tls, client_certificate=cert)) for each in rule.backends
         )
         return replace(rule, backends=tuple(backends))
 
 
 class Survey(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all of it, the oldest first; nothing while Gateway API is switched off.
+    """All resolved Gateway API objects, oldest first. Empty while Gateway API is disabled.
 
-    ``shared``: the Gateway that is served on the nodes' own addresses; there is none if ``has_pools``.
+    ``shared``: the Gateway that is served on the nodes' own addresses, or None if ``has_pools``.
     """
 
     gateways: list[SurveyedGateway] = []
@@ -142,11 +143,11 @@ def our_gateways(view: View) -> list[Parsed[GatewaySpec]]:
 
 
 def parameters_fault(reference: TargetRef | None) -> Fault | None:
-    return Fault("InvalidParameters", "no parameters are known: remove parametersRef") if reference else None
+    return Fault("InvalidParameters", "parameters are not supported: remove parametersRef") if reference else None
 
 
 def parent_key(child: Parsed[Any], reference: ParentRef) -> tuple[str, str, str]:
-    """Return kind, namespace and name; a kind of another group is none of ours."""
+    """Return the parent's kind, namespace and name. The kind is "" for another API group, so it matches nothing."""
     return reference.kind if reference.group == GROUP else "", reference.namespace or child.namespace, reference.name
 
 
@@ -163,7 +164,7 @@ def _survey(view: View) -> Survey:
     gateways, shared = [], None
     for resource in our_gateways(view):
         if resource.obj.metadata.deletion_timestamp is None:
-            refusal = _refusal(resource.spec, classes[resource.spec.gateway_class_name].spec)
+            refusal = _validate_gateway(resource.spec, classes[resource.spec.gateway_class_name].spec)
             is_shared = not has_pools and shared is None and refusal is None
             own_sets = sets.get((resource.kind, resource.namespace, resource.name), [])
             gateways.append(_gateway(view, resource, refusal, own_sets, node_ports if is_shared else None))
@@ -173,10 +174,10 @@ def _survey(view: View) -> Survey:
     return Survey(gateways=gateways, routes=routes, policies=policies.all, has_pools=has_pools, shared=shared)
 
 
-def _refusal(spec: GatewaySpec, of_class: GatewayClassSpec) -> Fault | None:
+def _validate_gateway(spec: GatewaySpec, class_spec: GatewayClassSpec) -> Fault | None:
     if others := [each.type for each in spec.addresses if each.type != "IPAddress"]:
-        return Fault("UnsupportedAddress", f"an address of type {others[0]} is not served: use IPAddress")
-    return parameters_fault(spec.infrastructure.parameters_ref or of_class.parameters_ref)
+        return Fault("UnsupportedAddress", f"addresses of type {others[0]} are not supported: use IPAddress")
+    return parameters_fault(spec.infrastructure.parameters_ref or class_spec.parameters_ref)
 
 
 def _gateway(
@@ -186,9 +187,9 @@ def _gateway(
     sets: list[Parsed[ListenerSetSpec]],
     ports: dict[str, int] | None,
 ) -> SurveyedGateway:
-    allowed, shown = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
+    allowed, cert = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
     taken = {each: references.allows(view, allowed, "None", resource.namespace, each.namespace) for each in sets}
-    certificate = references.certificate(view, resource, shown, "InvalidClientCertificateRef") if shown else None
+    certificate = references.certificate(view, resource, cert, "InvalidClientCertificateRef") if cert else None
     return SurveyedGateway(
         resource=resource,
         refusal=refusal,
@@ -199,7 +200,7 @@ def _gateway(
 
 
 def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolicies) -> Iterator[SurveyedRoute]:
-    """Yield the routes that name a parent of ours, and enter each at the listeners that it is attached to."""
+    """Yield the routes that reference one of our Gateways, and register each with the listeners it attaches to."""
     parents = {
         (owner.kind, owner.namespace, owner.name): (gateway, gateway.listeners.get(owner))
         for gateway in gateways

@@ -1,19 +1,19 @@
-"""Serve Ingresses: route requests from outside to Services through one proxy on each chosen node.
+"""Ingress support: route external requests to Services through one proxy on each selected node.
 
-Here are the names of its objects, labels and annotations in the cluster.
+This module defines the names of the objects, labels and annotations involved.
 """
 
 from __future__ import annotations
 
 from orchestr8.api.well_known import PROXY_LABEL
 
-CONTROLLER = "orchestr8.io/ingress"  # of the IngressClasses that are served here
-CLASS = "orchestr8"  # the one that is made when ingress is switched on
+CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve
+CLASS = "orchestr8"  # the IngressClass that is created when Ingress is enabled
 NAMESPACE = "kube-system"
-CADDY_CONFIG = "orchestr8-ingress"  # Secret: what nodes without HAProxy serve; it holds private keys
+CADDY_CONFIG = "orchestr8-ingress"  # Secret: configuration and private keys for nodes without HAProxy
 CADDY_KEY = "caddy.json"
-CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> what to answer it with (RFC 8555, 8.3)
-ACCOUNT = "orchestr8-acme-account"  # Secret: the key that the authority knows us by
+CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> key authorization (RFC 8555, 8.3)
+ACCOUNT = "orchestr8-acme-account"  # Secret: the ACME account key
 POD_LABEL = PROXY_LABEL
-MADE_BY_ACME = "orchestr8.io/acme"  # annotation of a Secret: the authority's directory
-REDIRECT = "ingress.orchestr8.io/redirect-to-https"  # annotation of an Ingress: "true"
+MADE_BY_ACME = "orchestr8.io/acme"  # Secret annotation: the directory URL of the ACME server
+REDIRECT = "ingress.orchestr8.io/redirect-to-https"  # Ingress annotation, enabled by "true"

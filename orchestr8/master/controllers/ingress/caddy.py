@@ -1,7 +1,7 @@
-"""Serve Ingresses by Caddy (2.6 and later) on nodes that lack the package haproxy. Pure.
+"""Serve Ingresses with Caddy (2.6 and later) on nodes without the haproxy package. Pure.
 
-It knows hosts, paths and certificates, but none of ingress-nginx's annotations. Paths are matched by regular
-expressions because Caddy's own path matcher does not tell upper case from lower.
+It supports hosts, paths and certificates, but no ingress-nginx annotations. Paths are matched with regular expressions
+because Caddy's own path matcher is case-insensitive.
 
 Source: Caddy's documentation, "JSON Config Structure".
 """
@@ -25,9 +25,9 @@ from orchestr8.store.view import View
 
 _ADMIN = "unix//run/caddy/admin.sock"
 _SPECIAL = frozenset(r"\.+*?()|[]{}^$")
-_TRY_SECONDS = "3s"  # a pod that is just going is left for another one
-_NOBODY = "nobody"  # tag of no certificate: a handshake fails rather than show somebody else's
-_GRACE_SECONDS = "10s"  # for requests under way when the configuration changes
+_TRY_SECONDS = "3s"  # how long to retry other pods if one is terminating
+_NO_CERTIFICATE_TAG = "nobody"  # matches no certificate, so the handshake fails instead of presenting another host's
+_GRACE_SECONDS = "10s"  # for in-flight requests during a configuration reload
 
 Route = dict[str, Any]
 
@@ -43,27 +43,28 @@ def caddy_pod(which: ProxySet, node: str) -> Pod:
 
 
 def config(view: View, *, beside_haproxy: bool) -> dict[str, Any]:
-    """Return the whole configuration.
+    """Return the complete Caddy configuration.
 
-    ``beside_haproxy``: other nodes ask for passwords and the like, so this one must not serve those Ingresses to all.
+    ``beside_haproxy``: other nodes enforce access control annotations, so Caddy must not serve those Ingresses
+    unprotected.
     """
 
     def annotated(ingress: Ingress) -> nginx.Annotated:
         return nginx.Annotated(closed="guarded" if beside_haproxy and nginx.is_guarded(ingress) else "")
 
-    wanted = routing.routes_by(view, annotated)
-    listeners = sorted(wanted.listeners, key=_specific_first)
+    desired = routing.routes_by(view, annotated)
+    listeners = sorted(desired.listeners, key=_specific_first)
     plain, secure = ([each for each in listeners if each.protocol == protocol] for protocol in ("HTTP", "HTTPS"))
     challenges = [_challenge(token, answer) for token, answer in routes_of(view, ()).challenges]
     servers: dict[str, Any] = {"http": _server(plain, challenges)}
     tls: dict[str, Any] = {}
-    if wanted.certificates:
+    if desired.certificates:
         servers["https"] = {**_server(secure, []), "tls_connection_policies": _policies(secure)}
-        pairs = [{"certificate": each.chain, "key": each.key, "tags": [each.secret]} for each in wanted.certificates]
+        pairs = [{"certificate": each.chain, "key": each.key, "tags": [each.secret]} for each in desired.certificates]
         tls = {"tls": {"certificates": {"load_pem": pairs}}}
     return {
         "admin": {"listen": _ADMIN, "config": {"persist": False}},
-        # At INFO each reload is logged, by which status knows that a refusal is over.
+        # INFO logs every reload, which is how the status learns that a rejected configuration has been fixed.
         "logging": {"logs": {"default": {"level": "INFO"}}},
         "apps": {"http": {"grace_period": _GRACE_SECONDS, "servers": servers}, **tls},
     }
@@ -76,7 +77,7 @@ def _specific_first(listener: Listener) -> tuple[bool, bool]:
 def _policies(listeners: list[Listener]) -> list[dict[str, Any]]:
     groups: dict[tuple[tuple[bool, bool], tuple[str, ...]], list[str]] = defaultdict(list)
     for listener in listeners:
-        secrets = tuple(each.secret for each in listener.certificates) or (_NOBODY,)
+        secrets = tuple(each.secret for each in listener.certificates) or (_NO_CERTIFICATE_TAG,)
         groups[_specific_first(listener), secrets].append(listener.host.name)
     return [
         {**({"match": {"sni": hosts}} if any(hosts) else {}), "certificate_selection": {"any_tag": list(secrets)}}
@@ -89,7 +90,7 @@ def _server(listeners: list[Listener], first: list[Route]) -> dict[str, Any]:
         "listen": [f":{listeners[0].port}"],
         "routes": [*first, *map(_site, order.sites(order.by_host(listeners)))],
         "protocols": ["h1", "h2"],
-        "automatic_https": {"disable": True},  # certificates are the cluster's business: all nodes have the same
+        "automatic_https": {"disable": True},  # the cluster manages certificates, so all nodes have the same ones
     }
 
 
@@ -110,22 +111,22 @@ def _path(match: Match, rule: Rule) -> Route:
 
 
 def _quoted(text: str) -> str:
-    """Escape text for Go's regular expressions, which know fewer escapes than Python's."""
+    """Escape text for Go's regular expressions, which support fewer escapes than Python's."""
     return "".join(f"\\{char}" if char in _SPECIAL else char for char in text)
 
 
 def _handler(rule: Rule) -> Route:
     if rule.redirect is not None:
-        shown = "" if rule.redirect.port == HTTPS_PORT else f":{rule.redirect.port}"
-        location = f"https://{{http.request.host}}{shown}{{http.request.uri}}"
+        port_suffix = "" if rule.redirect.port == HTTPS_PORT else f":{rule.redirect.port}"
+        location = f"https://{{http.request.host}}{port_suffix}{{http.request.uri}}"
         return {"handler": "static_response", "status_code": 308, "headers": {"Location": [location]}}
     (backend,) = rule.backends
     if backend.problem:
         return _static_response(503, "this service is not available at the moment\n")
-    places = [backend.external] if backend.external is not None else backend.addresses
+    upstreams = [backend.external] if backend.external is not None else backend.addresses
     handler: Route = {
         "handler": "reverse_proxy",
-        "upstreams": [{"dial": f"[{host}]:{port}" if ":" in host else f"{host}:{port}"} for host, port in places],
+        "upstreams": [{"dial": f"[{host}]:{port}" if ":" in host else f"{host}:{port}"} for host, port in upstreams],
         "load_balancing": {"try_duration": _TRY_SECONDS, "try_interval": "100ms"},
     }
     if backend.tls is not None:
@@ -136,7 +137,7 @@ def _handler(rule: Rule) -> Route:
 
 
 def _static_response(status: int, text: str) -> Route:
-    """Answer with ``text``, which must be ours: Caddy would expand what users write in braces."""
+    """Respond with ``text``. It must not be user input, because Caddy expands placeholders in braces."""
     headers = {"Content-Type": ["text/plain; charset=utf-8"]}
     return {"handler": "static_response", "status_code": status, "headers": headers, "body": text}
 

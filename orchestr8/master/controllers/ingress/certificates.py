@@ -1,7 +1,7 @@
-"""Choose which certificates the proxies have, and for which hosts they present them. Pure.
+"""Select the certificates that the proxies load, and the hosts for which they present them. Pure.
 
-A host belongs to the namespace of the oldest Ingress that names it: only that one's certificates are presented for it,
-and only it may order one. A Secret that a proxy cannot read is left out, since one would make it refuse all.
+A host belongs to the namespace of the oldest Ingress that names it. Only that namespace can supply or order
+certificates for the host. Invalid Secrets are skipped, because one would make the proxy reject the whole configuration.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from orchestr8.store.view import View
 
 
 def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
-    """Return host -> namespace, where "" is any host that nobody names. ``ingresses``: the oldest first."""
+    """Return host -> owning namespace; "" is the catch-all host. ``ingresses`` must be sorted oldest first."""
     owners: dict[str, str] = {}
     for ingress in ingresses:
         for host in named_hosts(ingress):
@@ -32,19 +32,19 @@ def named_hosts(ingress: Ingress) -> list[str]:
 
 
 def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:
-    """Return why ``tls`` is not allowed for all of its hosts, or ""."""
+    """Return an error message if another namespace owns one of the hosts in ``tls``, or ""."""
     others = [host for host in tls.hosts if owned.get(host.lower()) != ingress.metadata.namespace]
-    return f"{', '.join(others)} belongs to an Ingress of another namespace, which is older" if others else ""
+    return f"{', '.join(others)} belongs to an older Ingress in another namespace" if others else ""
 
 
 def certificates(
     view: View, ingresses: Sequence[Ingress]
 ) -> tuple[tuple[Certificate, ...], dict[str, tuple[Certificate, ...]], dict[str, list[str]]]:
-    """Return all that can be served, those of each host, and for each Ingress (namespace/name) what is wrong."""
+    """Return all valid certificates, the certificates per host, and the problems per Ingress (namespace/name)."""
     owned = host_owners(ingresses)
     by_secret: dict[str, Certificate] = {}
     problems: dict[str, list[str]] = defaultdict(list)
-    of_host: dict[str, list[Certificate]] = defaultdict(list)
+    by_host: dict[str, list[Certificate]] = defaultdict(list)
     for ingress in ingresses:
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
         for tls in ingress.spec.tls:
@@ -58,26 +58,29 @@ def certificates(
                 continue
             by_secret[found.secret] = found
             for host in tls.hosts:
-                if owned[host.lower()] == namespace and found not in of_host[host.lower()]:
-                    of_host[host.lower()].append(found)
+                if owned[host.lower()] == namespace and found not in by_host[host.lower()]:
+                    by_host[host.lower()].append(found)
     readable = tuple(by_secret[secret] for secret in sorted(by_secret))
-    return readable, _shown(owned, of_host, readable), dict(problems)
+    return readable, _certificates_by_host(owned, by_host, readable), dict(problems)
 
 
-def _shown(
-    owned: Mapping[str, str], of_host: Mapping[str, list[Certificate]], readable: Iterable[Certificate]
+def _certificates_by_host(
+    owned: Mapping[str, str], by_host: Mapping[str, list[Certificate]], readable: Iterable[Certificate]
 ) -> dict[str, tuple[Certificate, ...]]:
-    """Return each host's certificates. One without any of its own has those of its namespace that fit, or else one."""
-    of_namespace: dict[str, list[Certificate]] = defaultdict(list)
-    naming: dict[tuple[str, str], list[Certificate]] = defaultdict(list)
+    """Return each host's certificates.
+
+    A host without its own falls back to the matching certificates of its namespace, or else to any one of them.
+    """
+    by_namespace: dict[str, list[Certificate]] = defaultdict(list)
+    by_name: dict[tuple[str, str], list[Certificate]] = defaultdict(list)
     for certificate in readable:
         namespace = certificate.secret.partition("/")[0]
-        of_namespace[namespace].append(certificate)
+        by_namespace[namespace].append(certificate)
         for name in host_names(certificate.chain):
-            naming[namespace, name].append(certificate)
-    shown = {}
+            by_name[namespace, name].append(certificate)
+    presented = {}
     for host, namespace in owned.items():
-        fitting = naming.get((namespace, host)) or naming.get((namespace, f"*.{host.partition('.')[2]}"))
-        others = of_namespace[namespace] if host[:1] in ("", "*") else fitting or of_namespace[namespace][:1]
-        shown[host] = tuple(of_host.get(host) or others)
-    return shown
+        matching = by_name.get((namespace, host)) or by_name.get((namespace, f"*.{host.partition('.')[2]}"))
+        others = by_namespace[namespace] if host[:1] in ("", "*") else matching or by_namespace[namespace][:1]
+        presented[host] = tuple(by_host.get(host) or others)
+    return presented

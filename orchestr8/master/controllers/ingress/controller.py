@@ -1,7 +1,8 @@
-"""Maintain the proxies' configuration, the proxies, the IngressClass and the status of Ingresses. Pure.
+"""Maintain the proxies, their configuration, the IngressClass and the status of Ingresses. Pure.
 
-One key stands for all: there is one configuration, which also holds the Gateway that shares the nodes' ports. With
-neither ingress nor such a Gateway everything of it is deleted, but no Ingress.
+The controller has a single key, because there is one configuration, which also includes the Gateway that shares the
+nodes' ports. If Ingress is disabled and there is no such Gateway, the generated objects are deleted. Ingresses are
+never deleted.
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers import ingress as names
 from orchestr8.master.controllers.gateway import objects, shared
 from orchestr8.master.controllers.gateway.inputs import changes_routes
-from orchestr8.master.controllers.gateway.no_room import no_room_events
+from orchestr8.master.controllers.gateway.no_room import config_full_events
 from orchestr8.master.controllers.gateway.survey import survey
 from orchestr8.master.controllers.ingress import caddy, nginx, routing
 from orchestr8.master.controllers.ingress.certificates import named_hosts
 from orchestr8.master.controllers.proxy import pods, secret
 from orchestr8.master.controllers.routes.backends import routes_of
 from orchestr8.master.controllers.routes.model import Routes
-from orchestr8.master.controllers.routes.room import Holding
+from orchestr8.master.controllers.routes.room import ConfigEntry
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -58,41 +59,41 @@ WATCHED_KINDS = (
     "Service",
 )
 _ALL = Key("Ingress", "", "")
-_RARE = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-_OWN = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
-_EVENTS_MAX = 30  # of one reason for one Ingress
+_ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
+_GENERATED_NAMES = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
+_EVENTS_MAX = 30  # per Ingress and reason
 
 
 def decide(view: View, key: Key, now: Moment) -> Plan:
-    """Plan all of it at once; ``key`` is always the same."""
+    """Reconcile all Ingresses at once; ``key`` is constant."""
     ingress_settings = settings.cluster_settings(view).spec.ingress
-    which, nodes = pods.node_proxies(ingress_settings), chosen_nodes(view)
-    known = view.get(Secret, names.NAMESPACE, which.secret)
+    proxy_set, nodes = pods.node_proxies(ingress_settings), chosen_nodes(view)
+    known = view.get(Secret, names.NAMESPACE, proxy_set.secret)
     served = routing.served_ingresses(view)
     routes = node_routes(view)
     left_out = secret.left_out(routes)
-    complaints = [*(_complaints(view, served, left_out) if ingress_settings.enabled else ())]
-    complaints += no_room_events(view, left_out) if survey(view).shared else ()
-    writes = _class(view) if ingress_settings.enabled else []
+    warnings = [*(_warning_events(view, served, left_out) if ingress_settings.enabled else ())]
+    warnings += config_full_events(view, left_out) if survey(view).shared else ()
+    writes = _class_writes(view) if ingress_settings.enabled else []
     events: list[PlannedEvent] = []
-    try:  # first: a proxy does not start without its configuration
-        configured = secret.config_plan(view, which, routes, complaints)
+    try:  # configuration first, because a proxy cannot start without it
+        configured = secret.config_plan(view, proxy_set, routes, warnings)
         writes += configured.writes
         events += configured.events
         writes += secret.secret_writes(view, names.CADDY_CONFIG, caddy_data(view))
     except secret.TooLarge as error:
         events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
-    by_caddy = partial(caddy.caddy_pod, which) if ingress_settings.enabled else None
-    writes += pods.proxy_writes(view, which, nodes, by_caddy)
+    by_caddy = partial(caddy.caddy_pod, proxy_set) if ingress_settings.enabled else None
+    writes += pods.proxy_writes(view, proxy_set, nodes, by_caddy)
     if ingress_settings.enabled:
-        writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, which))))
+        writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, proxy_set))))
     elif known is not None or view.get(Secret, names.NAMESPACE, names.CADDY_CONFIG) is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
 
 
 def chosen_nodes(view: View) -> list[Node]:
-    """Return the nodes that are to have a proxy on their own ports."""
+    """Return the nodes that should run a proxy on their host ports."""
     spec = settings.cluster_settings(view).spec
     selector = spec.ingress.node_selector if spec.ingress.enabled else spec.gateway.node_selector
     nodes = view.list(Node) if spec.ingress.enabled or survey(view).shared else []
@@ -100,14 +101,14 @@ def chosen_nodes(view: View) -> list[Node]:
 
 
 def node_routes(view: View) -> Routes | None:
-    """Return what the nodes' proxies are to serve; None if there are to be none."""
-    is_on = settings.cluster_settings(view).spec.ingress.enabled
-    listeners = shared.beside(view, routing.ingress_routes(view).listeners if is_on else ())
+    """Return the routes for the node proxies, or None if no proxies should run."""
+    is_enabled = settings.cluster_settings(view).spec.ingress.enabled
+    listeners = shared.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
     return routes_of(view, listeners) if listeners else None
 
 
 def caddy_data(view: View) -> dict[str, bytes] | None:
-    """Return the data of the Secret for nodes without HAProxy; None if there is no such node."""
+    """Return the Secret data for nodes without HAProxy, or None if there is no such node."""
     have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
     if False not in have_haproxy or not settings.cluster_settings(view).spec.ingress.enabled:
         return None
@@ -117,16 +118,16 @@ def caddy_data(view: View) -> dict[str, bytes] | None:
 
 def affected(change: Change, view: View) -> Iterator[Key]:
     kind, namespace, name = change.key
-    if kind in _RARE or (_may_share(view) and changes_routes(change, view)):
+    if kind in _ALWAYS_RELEVANT_KINDS or (_may_share(view) and changes_routes(change, view)):
         yield _ALL
     elif kind == "Pod":
         stored = change.after or change.before
         if namespace == names.NAMESPACE and stored is not None and names.POD_LABEL in stored.obj.metadata.labels:
             yield _ALL
     elif (
-        (namespace == names.NAMESPACE and name in _OWN)
-        or (namespace, name) == API_SERVICE  # its addresses are forbidden to external names
-        or (kind in ("EndpointSlice", "Secret", "Service") and _is_named(view, kind, namespace, name))
+        (namespace == names.NAMESPACE and name in _GENERATED_NAMES)
+        or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
+        or (kind in ("EndpointSlice", "Secret", "Service") and _is_referenced(view, kind, namespace, name))
     ):
         yield _ALL
 
@@ -140,7 +141,7 @@ def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
 
 
-def _is_named(view: View, kind: str, namespace: str, name: str) -> bool:
+def _is_referenced(view: View, kind: str, namespace: str, name: str) -> bool:
     for ingress in view.list(Ingress, namespace):
         if kind == "Secret":
             if name in (*(tls.secret_name for tls in ingress.spec.tls), *nginx.secret_names(ingress)):
@@ -162,12 +163,12 @@ def _is_headless(service: Service | None) -> bool:
     return service is not None and service.spec.cluster_ip == "None"
 
 
-def _class(view: View) -> list[Write]:
-    """Return the write that creates our class once; what an operator changes of it, or of the default, stays."""
+def _class_writes(view: View) -> list[Write]:
+    """Create our IngressClass if it is missing. An operator's changes to it, or to the default class, are kept."""
     if view.get(IngressClass, "", names.CLASS) is not None:
         return []
-    marks = {} if view.list(IngressClass) else {DEFAULT_CLASS: "true"}
-    meta = ObjectMeta(name=names.CLASS, annotations=marks)
+    default_annotation = {} if view.list(IngressClass) else {DEFAULT_CLASS: "true"}
+    meta = ObjectMeta(name=names.CLASS, annotations=default_annotation)
     return [Create(IngressClass(metadata=meta, spec=IngressClassSpec(controller=names.CONTROLLER)))]
 
 
@@ -176,7 +177,7 @@ def _status_writes(served: Iterable[Ingress], status: IngressStatus) -> list[Wri
 
 
 def node_addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, ...]:
-    """Return the addresses of nodes whose proxy answers: external ones if there are any, else internal ones."""
+    """Return the address of each node with a ready proxy: its external address if it has one, else its internal one."""
     ready = {pod.spec.node_name for pod in running if pod.is_ready}
     addresses = set()
     for node in nodes:
@@ -187,22 +188,24 @@ def node_addresses(nodes: Iterable[Node], running: Iterable[Pod]) -> tuple[str, 
 
 
 def _status(addresses: Iterable[str]) -> IngressStatus:
-    places = tuple(IngressLoadBalancerIngress(ip=address) for address in addresses)
-    return IngressStatus(load_balancer=IngressLoadBalancerStatus(ingress=places))
+    entries = tuple(IngressLoadBalancerIngress(ip=address) for address in addresses)
+    return IngressStatus(load_balancer=IngressLoadBalancerStatus(ingress=entries))
 
 
 def problems(view: View) -> dict[str, tuple[str, ...]]:
-    """Return for each Ingress (namespace/name) what of it is not served."""
+    """Return, for each Ingress (namespace/name), messages about the parts that are not served."""
     own, taken = routing.ingress_routes(view).problems, shared.taken_from_ingresses(view)
     return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
 
 
-def _complaints(view: View, served: Iterable[Ingress], left_out: Collection[Holding]) -> Iterator[PlannedEvent]:
-    wanted, unserved = routing.ingress_routes(view), problems(view)
+def _warning_events(view: View, served: Iterable[Ingress], left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
+    desired, unserved = routing.ingress_routes(view), problems(view)
     for ingress in served:
         name, namespace = routing.full_name(ingress), ingress.metadata.namespace
         named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
-        if lost := [each for each in named if Holding(namespace, each) in left_out]:
-            yield PlannedEvent(ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is left out: {secret.NO_ROOM}")
-        for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", wanted.ignored)):
+        if lost := [each for each in named if ConfigEntry(namespace, each) in left_out]:
+            yield PlannedEvent(
+                ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is not served: {secret.NO_ROOM}"
+            )
+        for reason, texts in (("NotServed", unserved), ("AnnotationIgnored", desired.ignored)):
             yield from (PlannedEvent(ingress, "Warning", reason, text) for text in texts.get(name, ())[:_EVENTS_MAX])

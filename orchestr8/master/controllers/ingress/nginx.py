@@ -1,7 +1,7 @@
-"""Read the annotations that Ingresses bring from ingress-nginx. Pure.
+"""Parse ingress-nginx annotations. Pure.
 
-One that cannot have its effect is named to the Ingress's owner. If it was to keep somebody out, the Ingress is closed
-rather than served to all.
+An annotation that cannot be applied is reported in an event. If it restricts access, the Ingress fails closed instead
+of being served without the restriction.
 
 Source: ingress-nginx's documentation, "Annotations".
 """
@@ -31,14 +31,14 @@ from orchestr8.store.view import View
 
 PREFIX = "nginx.ingress.kubernetes.io/"
 _NGINX_CLASS = "nginx"
-_MIDDLEWARES = "traefik.ingress.kubernetes.io/router.middlewares"  # they may have kept somebody out
+_MIDDLEWARES = "traefik.ingress.kubernetes.io/router.middlewares"  # reported because middlewares may restrict access
 _SECRETS = ("auth-secret", "auth-tls-secret")
 _NETWORKS = ("whitelist-source-range", "allowlist-source-range", "denylist-source-range")
-_OUTSIDE_AUTH = ("auth-url", "auth-tls-match-cn")
-_GUARDS = (*_SECRETS, *_NETWORKS, *_OUTSIDE_AUTH, "auth-type")
+_EXTERNAL_AUTH = ("auth-url", "auth-tls-match-cn")
+_ACCESS_CONTROL = (*_SECRETS, *_NETWORKS, *_EXTERNAL_AUTH, "auth-type")
 _PROTOCOLS = ("HTTP", "AUTO_HTTP", "HTTPS", "GRPC", "GRPCS")
 _UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
-_ALWAYS_SO = {
+_FIXED_SETTINGS = {
     "proxy-request-buffering": "off",
     "proxy-buffering": "off",
     "proxy-http-version": "1.1",
@@ -53,9 +53,10 @@ _CORS_SECONDS = 20 * 24 * 3600
 
 
 class Annotated(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what the annotations of one Ingress ask for.
+    """The parsed annotations of one Ingress.
 
-    ``rule``: the filters of all its paths. ``closed``: why none of them may be served. ``ignored``: what has no effect.
+    ``rule``: the filters for all its paths. ``closed``: why no path may be served. ``ignored``: messages about
+    annotations that have no effect.
     """
 
     rule: Rule = Rule()
@@ -71,7 +72,7 @@ class Annotated(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_guarded(ingress: Ingress) -> bool:
-    return any(PREFIX + name in ingress.metadata.annotations for name in _GUARDS)
+    return any(PREFIX + name in ingress.metadata.annotations for name in _ACCESS_CONTROL)
 
 
 def dials_pods(ingress: Ingress) -> bool:
@@ -83,54 +84,57 @@ def secret_names(ingress: Ingress) -> list[str]:
 
 
 def annotated(view: View, ingress: Ingress) -> Annotated:
-    given = _Given(view, ingress)
+    reader = _AnnotationReader(view, ingress)
     is_nginx = (ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS)) == _NGINX_CLASS
     if _MIDDLEWARES in ingress.metadata.annotations:
-        given.ignored.append(f"annotation {_MIDDLEWARES} has no effect: the proxy is not Traefik")
-    if not given.unread:
-        return Annotated(redirect_with_tls=is_nginx, ignored=tuple(given.ignored))
-    silences = [given.number(f"proxy-{way}-timeout", "s") for way in ("read", "send")]
+        reader.ignored.append(f"annotation {_MIDDLEWARES} has no effect: the proxy is not Traefik")
+    if not reader.unread:
+        return Annotated(redirect_with_tls=is_nginx, ignored=tuple(reader.ignored))
+    idle_timeouts = [reader.number(f"proxy-{direction}-timeout", "s") for direction in ("read", "send")]
     rule = Rule(
-        access=_access(given),
-        cors=_cors(given),
-        session=_session(given),
-        rewrite_host=_upstream_host(given),
+        access=_access(reader),
+        cors=_cors(reader),
+        session=_session(reader),
+        rewrite_host=_upstream_host(reader),
         timeouts=Timeouts(
-            connect_seconds=given.number("proxy-connect-timeout", "s"),
-            silence_seconds=max((each for each in silences if each is not None), default=None),
+            connect_seconds=reader.number("proxy-connect-timeout", "s"),
+            silence_seconds=max((each for each in idle_timeouts if each is not None), default=None),
         ),
     )
-    if wrong := rule_problem(rule):
-        given.closed = given.closed or f"its annotations cannot be served: {wrong}"
-    if (given.size("proxy-buffer-size") or 0) > HEADER_BYTES_MAX:
-        given.ignore("proxy-buffer-size", f"headers may have {HEADER_BYTES_MAX // 1024}k")
-    for name, value in _ALWAYS_SO.items():
-        given.choice(name, value)
-    for name in _OUTSIDE_AUTH:
-        if given.text(name):
-            given.close(name, "the proxy cannot do that")
-    target = given.text("rewrite-target")
+    if problem := rule_problem(rule):
+        reader.closed = reader.closed or f"the annotations cannot be applied: {problem}"
+    if (reader.size("proxy-buffer-size") or 0) > HEADER_BYTES_MAX:
+        reader.ignore("proxy-buffer-size", f"headers are limited to {HEADER_BYTES_MAX // 1024}k")
+    for name, value in _FIXED_SETTINGS.items():
+        reader.choice(name, value)
+    for name in _EXTERNAL_AUTH:
+        if reader.text(name):
+            reader.close(name, "the proxy does not support it")
+    target = reader.text("rewrite-target")
     if re.search(r"\?|://|\$(?![1-9])", target):
-        given.close("rewrite-target", "it must be a path, with no variable but $1 to $9")
-    read = Annotated(
+        reader.close("rewrite-target", "it must be a path, with no variables other than $1 to $9")
+    parsed = Annotated(
         rule=rule,
-        regex=given.flag("use-regex") or bool(target),
+        regex=reader.flag("use-regex") or bool(target),
         rewrite_target=target,
-        redirect_with_tls=given.flag("ssl-redirect", default=is_nginx),
-        redirect_always=given.flag("force-ssl-redirect"),
-        protocol=given.choice("backend-protocol", *_PROTOCOLS),
-        passthrough=given.flag("ssl-passthrough"),
-        client_certificates=_client_certificates(given),
+        redirect_with_tls=reader.flag("ssl-redirect", default=is_nginx),
+        redirect_always=reader.flag("force-ssl-redirect"),
+        protocol=reader.choice("backend-protocol", *_PROTOCOLS),
+        passthrough=reader.flag("ssl-passthrough"),
+        client_certificates=_client_certificates(reader),
     )
-    if read.passthrough and (rule.access.basic_auth or read.client_certificates):
-        given.close("ssl-passthrough", "the proxy cannot ask for a password or certificate in TLS that it passes on")
-    for name in sorted(given.unread):
-        given.ignore(name, "the proxy is not nginx" if name.endswith("-snippet") else "the proxy has nothing like it")
-    return msgspec.structs.replace(read, closed=given.closed, ignored=tuple(dict.fromkeys(given.ignored)))
+    if parsed.passthrough and (rule.access.basic_auth or parsed.client_certificates):
+        reader.close(
+            "ssl-passthrough",
+            "the proxy cannot require a password or client certificate on TLS passthrough connections",
+        )
+    for name in sorted(reader.unread):
+        reader.ignore(name, "the proxy is not nginx" if name.endswith("-snippet") else "the proxy has no equivalent")
+    return msgspec.structs.replace(parsed, closed=reader.closed, ignored=tuple(dict.fromkeys(reader.ignored)))
 
 
-class _Given:
-    """Hands out the annotations of one Ingress by their short names, and collects what is wrong with them."""
+class _AnnotationReader:
+    """Reader for the annotations of one Ingress, by short name. It collects the errors that it finds."""
 
     def __init__(self, view: View, ingress: Ingress) -> None:
         self._view = view
@@ -140,15 +144,17 @@ class _Given:
         self.ignored: list[str] = []
         self.closed = ""
 
-    def ignore(self, name: str, why: str) -> None:
-        self.ignored.append(f"annotation {PREFIX}{name} has no effect: {why}")
+    def ignore(self, name: str, reason: str) -> None:
+        self.ignored.append(f"annotation {PREFIX}{name} has no effect: {reason}")
 
-    def close(self, name: str, why: str) -> None:
-        self.closed = self.closed or f"annotation {PREFIX}{name} cannot be obeyed, so all is answered with 503: {why}"
+    def close(self, name: str, reason: str) -> None:
+        self.closed = self.closed or (
+            f"annotation {PREFIX}{name} cannot be enforced, so all requests get a 503 response: {reason}"
+        )
 
-    def pass_over(self, *beginnings: str) -> None:
-        """Forget the details of what is switched off, as nginx does."""
-        self.unread = {name: text for name, text in self.unread.items() if not name.startswith(beginnings)}
+    def discard(self, *prefixes: str) -> None:
+        """Silently discard the annotations of a disabled feature, as nginx does."""
+        self.unread = {name: text for name, text in self.unread.items() if not name.startswith(prefixes)}
 
     def text(self, name: str, default: str = "") -> str:
         return self.unread.pop(name, "").strip() or default
@@ -160,7 +166,7 @@ class _Given:
         text = self.text(name)
         chosen = text and next((each for each in choices if each.lower() == text.lower()), "")
         if text and not chosen:
-            self.ignore(name, f"it can only be {' or '.join(choices)}")
+            self.ignore(name, f"it must be {' or '.join(choices)}")
         return chosen
 
     def flag(self, name: str, *, default: bool = False) -> bool:
@@ -171,7 +177,7 @@ class _Given:
         if re.fullmatch("[0-9]{1,8}", text):
             return int(text)
         if text:
-            self.ignore(name, "it must be a whole number of at most 8 digits")
+            self.ignore(name, "it must be an integer of at most 8 digits")
         return None
 
     def size(self, name: str) -> int | None:
@@ -183,7 +189,7 @@ class _Given:
         return None
 
     def secret(self, name: str) -> dict[str, bytes]:
-        """Return the data of the Secret that is named; without any the Ingress is closed."""
+        """Return the data of the Secret that the annotation names. If there is none, the Ingress fails closed."""
         namespace, _, secret_name = self.text(name).rpartition("/")
         secret = self._view.get(Secret, self.namespace, secret_name) if namespace in ("", self.namespace) else None
         if secret is None:
@@ -191,95 +197,96 @@ class _Given:
         return secret.data if secret is not None else {}
 
 
-def _upstream_host(given: _Given) -> str:
-    text = given.text("upstream-vhost")
+def _upstream_host(reader: _AnnotationReader) -> str:
+    text = reader.text("upstream-vhost")
     try:
         return text and quoting.host(text)
-    except quoting.Unfit as error:
-        given.ignore("upstream-vhost", str(error))
+    except quoting.InvalidProxyValue as error:
+        reader.ignore("upstream-vhost", str(error))
         return ""
 
 
-def _access(given: _Given) -> AccessRules:
+def _access(reader: _AnnotationReader) -> AccessRules:
     networks = []
     for name in _NETWORKS:
         try:
-            networks.append(tuple(map(quoting.network, given.items(name))))
-        except quoting.Unfit as error:
-            given.close(name, str(error))
+            networks.append(tuple(map(quoting.network, reader.items(name))))
+        except quoting.InvalidProxyValue as error:
+            reader.close(name, str(error))
             networks.append(())
-    rate = given.number("limit-rps") or None
+    rate = reader.number("limit-rps") or None
     return AccessRules(
         allowed=networks[1] or networks[0],
         denied=networks[2],
-        basic_auth=_basic_auth(given),
-        body_bytes_max=given.size("proxy-body-size") or None,
+        basic_auth=_basic_auth(reader),
+        body_bytes_max=reader.size("proxy-body-size") or None,
         requests_per_second=rate,
-        counter=f"{given.namespace}/{given.name}" if rate else "",
+        counter=f"{reader.namespace}/{reader.name}" if rate else "",
     )
 
 
-def _basic_auth(given: _Given) -> BasicAuth | None:
-    kind = given.text("auth-type")
+def _basic_auth(reader: _AnnotationReader) -> BasicAuth | None:
+    kind = reader.text("auth-type")
     if not kind:
         return None
     if kind.lower() != "basic":
-        given.close("auth-type", "it can only be basic")
-    data = {name: value.decode("utf-8-sig", "replace") for name, value in given.secret("auth-secret").items()}
-    is_map = given.choice("auth-secret-type", "auth-file", "auth-map") == "auth-map"
+        reader.close("auth-type", "it must be basic")
+    data = {name: value.decode("utf-8-sig", "replace") for name, value in reader.secret("auth-secret").items()}
+    is_map = reader.choice("auth-secret-type", "auth-file", "auth-map") == "auth-map"
     lines = [f"{name}:{hashed}" for name, hashed in data.items()] if is_map else data.get("auth", "").splitlines()
-    users, why = [], "the Secret's entry auth must hold lines as htpasswd -B writes them"
+    users, reason = [], "the Secret's auth key must contain lines in the format of htpasswd -B"
     for name, _, hashed in (line.strip().partition(":") for line in lines if line.strip()[:1] not in ("", "#")):
         try:
             quoting.word(name)
             quoting.password_hash(hashed)
-        except quoting.Unfit as error:
-            why = str(error)
-            given.ignore("auth-secret", f"one of its users cannot log in: {why}")
+        except quoting.InvalidProxyValue as error:
+            reason = str(error)
+            reader.ignore("auth-secret", f"one of its users cannot log in: {reason}")
         else:
             users.append((name, hashed))
     if not 0 < len(users) <= _USERS_MAX:
-        given.close("auth-secret", f"it may have {_USERS_MAX} users" if users else why)
-    return BasicAuth(realm=given.text("auth-realm"), users=tuple(users[:_USERS_MAX]))
+        reader.close("auth-secret", f"at most {_USERS_MAX} users are supported" if users else reason)
+    return BasicAuth(realm=reader.text("auth-realm"), users=tuple(users[:_USERS_MAX]))
 
 
-def _client_certificates(given: _Given) -> ClientCertificates | None:
-    if "auth-tls-secret" not in given.unread:
+def _client_certificates(reader: _AnnotationReader) -> ClientCertificates | None:
+    if "auth-tls-secret" not in reader.unread:
         return None
-    pem = given.secret("auth-tls-secret").get("ca.crt", b"").decode(errors="replace")
-    if given.choice("auth-tls-verify-client", "on", "off") == "off":
+    pem = reader.secret("auth-tls-secret").get("ca.crt", b"").decode(errors="replace")
+    if reader.choice("auth-tls-verify-client", "on", "off") == "off":
         return None
-    if wrong := authorities_problem(pem):
-        given.close("auth-tls-secret", f"the Secret's entry ca.crt {wrong}")
+    if problem := authorities_problem(pem):
+        reader.close("auth-tls-secret", f"the Secret's ca.crt {problem}")
     return ClientCertificates(authorities=pem)
 
 
-def _cors(given: _Given) -> Cors | None:
-    if not given.flag("enable-cors"):
-        given.pass_over("cors-")
+def _cors(reader: _AnnotationReader) -> Cors | None:
+    if not reader.flag("enable-cors"):
+        reader.discard("cors-")
         return None
-    origins, seconds = given.items("cors-allow-origin", "*"), given.number("cors-max-age")
+    origins, seconds = reader.items("cors-allow-origin", "*"), reader.number("cors-max-age")
     return Cors(
         origins=origins,
-        methods=given.items("cors-allow-methods", _CORS_METHODS),
-        headers=given.items("cors-allow-headers", _CORS_HEADERS),
-        expose=given.items("cors-expose-headers"),
-        # nginx answers with the star itself, for which browsers send no credentials.
-        credentials=given.flag("cors-allow-credentials", default=True) and "*" not in origins,
+        methods=reader.items("cors-allow-methods", _CORS_METHODS),
+        headers=reader.items("cors-allow-headers", _CORS_HEADERS),
+        expose=reader.items("cors-expose-headers"),
+        # nginx responds with a literal "*", for which browsers do not send credentials.
+        credentials=reader.flag("cors-allow-credentials", default=True) and "*" not in origins,
         max_age_seconds=_CORS_SECONDS if seconds is None else seconds,
     )
 
 
-def _session(given: _Given) -> SessionCookie | None:
-    if given.text("session-cookie-hash"):
-        given.ignore("session-cookie-hash", "the cookie is always made by SHA-256")
-    if not given.choice("affinity", "cookie"):
-        given.pass_over("session-cookie-", "affinity-mode")
+def _session(reader: _AnnotationReader) -> SessionCookie | None:
+    if reader.text("session-cookie-hash"):
+        reader.ignore("session-cookie-hash", "the cookie always uses SHA-256")
+    if not reader.choice("affinity", "cookie"):
+        reader.discard("session-cookie-", "affinity-mode")
         return None
-    given.choice("affinity-mode", "balanced", "persistent")  # a client stays as long as its pod does, in both
-    ages = given.number("session-cookie-max-age"), given.number("session-cookie-expires")
+    # in both modes a client sticks to its pod while the pod exists
+    reader.choice("affinity-mode", "balanced", "persistent")
+    ages = reader.number("session-cookie-max-age"), reader.number("session-cookie-expires")
     return SessionCookie(
-        cookie=given.text("session-cookie-name", "INGRESSCOOKIE"),
+        cookie=reader.text("session-cookie-name", "INGRESSCOOKIE"),
         max_age_seconds=ages[0] or ages[1] or None,
-        path=given.text("session-cookie-path", "/"),
+        path=reader.text("session-cookie-path", "/"),
     )

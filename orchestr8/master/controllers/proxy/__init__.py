@@ -1,1 +1,1 @@
-"""Run HAProxy for the model of routes: its configuration, the Secret that carries it, and its pods."""
+"""HAProxy support: generate its configuration from the route model, pack it into a Secret, and manage its pods."""

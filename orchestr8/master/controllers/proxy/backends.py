@@ -1,7 +1,7 @@
-"""Write a rule as a backend of HAProxy: its filters, and its servers with their shares. Pure; raises ``Unfit``.
+"""Render a rule as an HAProxy backend, with its filters and weighted servers. Pure; raises ``Unfit``.
 
-Weights are HAProxy's own. Where a share is answered by the proxy, or has filters of its own, a number is drawn for each
-request instead, since filters run before HAProxy chooses a server.
+Traffic is normally split by HAProxy's server weights. If a share has its own filters or gets a static response, a
+random number is drawn per request instead, because filters run before HAProxy selects a server.
 """
 
 from __future__ import annotations
@@ -28,17 +28,18 @@ RESOLVERS = "names"
 FORBIDDEN = "forbidden.list"
 _WEIGHT_MAX = 256
 _SHARES_MAX = 2**31 - 1
-_MILLISECONDS_MAX = 2**31 - 1  # some 24 days, the longest that HAProxy counts
+_MILLISECONDS_MAX = 2**31 - 1  # about 24 days, HAProxy's maximum timeout
 _CONNECTION = "tcp-request content"
 _UNCHANGED = HeaderChanges()
 _DEADLINE = resources.files(__package__).joinpath("deadline.lua").read_text()
 
 
 def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> list[str]:
-    """Return the backend for requests that ``match`` of ``rule`` has taken."""
+    """Return the backend for the requests that ``match`` of ``rule`` selects."""
     lines = [
         *filters.address_lines(rule.access, files),
-        *(filters.cors_lines(rule.cors) if rule.cors is not None else ()),  # a preflight brings no password
+        # before authentication, because a preflight has no credentials
+        *(filters.cors_lines(rule.cors) if rule.cors is not None else ()),
         *filters.limit_lines(rule.access, files),
         *filters.header_lines(REQUEST, rule.request_headers),
         *filters.header_lines(RESPONSE, rule.response_headers),
@@ -52,12 +53,12 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
     if rule.session is not None:
         lines.append(_cookie(rule.session))
     if not any(backend.weight > 0 for backend in rule.backends):
-        return [*lines, _refusal(rule, 500, "", is_http=True)]
-    return [*_timeouts(rule.timeouts, files), *lines, *_shares(rule, files, is_http=True)]
+        return [*lines, _reject_line(rule, 500, "", is_http=True)]
+    return [*_timeouts(rule.timeouts, files), *lines, *_traffic_split_lines(rule, files, is_http=True)]
 
 
 def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
-    """Return the backend for connections whose bytes are passed on; only decrypted ones are encrypted anew."""
+    """Return a TCP backend. It uses TLS to the server only if the proxy has terminated the client's TLS."""
     if not is_decrypted:
         rule = replace(rule, backends=tuple(replace(each, tls=None) for each in rule.backends))
     lines = ["mode tcp", "retry-on conn-failure", "tcp-request inspect-delay 10s"]
@@ -66,18 +67,18 @@ def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
             lines.append(
                 f"{_CONNECTION} reject {word} {{ src -f {files.file('list', map(quoting.network, networks))} }}"
             )
-    return [*lines, *_shares(rule, files, is_http=False)]
+    return [*lines, *_traffic_split_lines(rule, files, is_http=False)]
 
 
 def _timeouts(timeouts: Timeouts, files: Files) -> Iterator[str]:
     for name, seconds in (("connect", timeouts.connect_seconds), ("server", timeouts.silence_seconds)):
         if seconds is not None:
-            is_bound = 0 < seconds * 1000 < _MILLISECONDS_MAX
-            yield f"timeout {name} {max(round(seconds * 1000), 1) if is_bound else _MILLISECONDS_MAX}"
+            is_limited = 0 < seconds * 1000 < _MILLISECONDS_MAX
+            yield f"timeout {name} {max(round(seconds * 1000), 1) if is_limited else _MILLISECONDS_MAX}"
     if 0 < timeouts.total_seconds * 1000 < _MILLISECONDS_MAX:
         files.file("lua", [_DEADLINE])
         yield f"filter lua.deadline {max(round(timeouts.total_seconds * 1000), 1)}"
-        # Behind a filter HAProxy would hold a WebSocket to the backend's timeout, and not to that of tunnels.
+        # With a filter, HAProxy would apply the server timeout to a WebSocket instead of the tunnel timeout.
         yield f"{REQUEST} set-timeout server be_tunnel_timeout if {{ req.hdr(upgrade) -i websocket }}"
 
 
@@ -88,13 +89,13 @@ def _cookie(session: SessionCookie) -> str:
     return line if session.path == "/" else f"{line} attr {quoting.cookie_attribute('Path', session.path)}"
 
 
-def _refusal(rule: Rule, status: int, condition: str, *, is_http: bool) -> str:
+def _reject_line(rule: Rule, status: int, condition: str, *, is_http: bool) -> str:
     if not is_http:
         return f"{_CONNECTION} reject{condition}"
-    return filters.answer(503 if rule.grpc else status, condition)  # gRPC's clients read 503 as UNAVAILABLE
+    return filters.answer(503 if rule.grpc else status, condition)  # gRPC clients map 503 to UNAVAILABLE
 
 
-def _shares(rule: Rule, files: Files, *, is_http: bool) -> Iterator[str]:
+def _traffic_split_lines(rule: Rule, files: Files, *, is_http: bool) -> Iterator[str]:
     backends = [each for each in rule.backends if each.weight > 0]
     when = REQUEST if is_http else _CONNECTION
     chosen_early = len(backends) > 1 and any(map(_has_own_lines, backends))
@@ -108,17 +109,17 @@ def _shares(rule: Rule, files: Files, *, is_http: bool) -> Iterator[str]:
         first += backend.weight
         if backend.external is not None:
             yield f"{when} do-resolve(txn.address,{RESOLVERS},ipv4) str({quoting.host(backend.external[0])}){condition}"
-            for wrong in ("!{ var(txn.address) -m found }", f"{{ var(txn.address) -m ip -f {FORBIDDEN} }}"):
-                yield _refusal(rule, 503, f"{condition or ' if'} {wrong}", is_http=is_http)
+            for failure in ("!{ var(txn.address) -m found }", f"{{ var(txn.address) -m ip -f {FORBIDDEN} }}"):
+                yield _reject_line(rule, 503, f"{condition or ' if'} {failure}", is_http=is_http)
             yield f"{when} set-dst var(txn.address){condition}"
         elif not backend.addresses:
-            yield _refusal(rule, backend.status, condition, is_http=is_http)
+            yield _reject_line(rule, backend.status, condition, is_http=is_http)
             continue
         if is_http:
             yield from filters.header_lines(REQUEST, backend.request_headers, condition)
             yield from filters.header_lines(RESPONSE, backend.response_headers, condition)
-        for left in range(len(backend.addresses) or 1, 0, -1) if chosen_early else ():
-            yield f"use-server s{index}-{left}{condition} {{ rand({left}) eq 0 }}"
+        for remaining in range(len(backend.addresses) or 1, 0, -1) if chosen_early else ():
+            yield f"use-server s{index}-{remaining}{condition} {{ rand({remaining}) eq 0 }}"
     yield from _servers(rule, backends, files, is_http=is_http, chosen_early=chosen_early)
 
 
@@ -132,10 +133,10 @@ def _servers(
     heaviest = max((each.weight / len(each.addresses) for each in backends if each.addresses), default=1)
     lines = []
     for index, backend in enumerate(backends):
-        options = _protocol(backend, files, is_http=is_http)
+        options = _server_options(backend, files, is_http=is_http)
         servers = []
         if backend.external is not None:
-            # It dials what set-dst has named. Without weight no other share is sent here, where none is named.
+            # This server connects to the set-dst address. Weight 0 keeps out other shares, which do not set one.
             port = quoting.number(backend.external[1], 1, 65535)
             servers.append(f"server s{index}-1 0.0.0.0:{port}{options}{' weight 0' if chosen_early else ''}")
         for number, (address, port) in enumerate(backend.addresses if backend.external is None else (), 1):
@@ -148,12 +149,12 @@ def _servers(
     return lines
 
 
-def _protocol(backend: RuleBackend, files: Files, *, is_http: bool) -> str:
+def _server_options(backend: RuleBackend, files: Files, *, is_http: bool) -> str:
     tls = backend.tls
     if tls is None:
         return " proto h2" if backend.http2 and is_http else ""
     options = f" ssl alpn {'h2' if backend.http2 else 'h2,http/1.1'}" if is_http else " ssl"
-    if tls.server_name:  # HAProxy verifies the name that it sends
+    if tls.server_name:  # HAProxy verifies the name that it sends as SNI
         options += f" sni str({quoting.host(tls.server_name)})"
     if tls.client_certificate is not None:
         options += f" crt {files.certificate(tls.client_certificate)}"

@@ -1,4 +1,4 @@
-"""Tell the owner of a route what of it a proxy cannot be given. Pure."""
+"""Check whether a rule can be expressed in the proxy configuration, to report errors to the route's owner. Pure."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from orchestr8.master.controllers.proxy import backends, matches
 from orchestr8.master.controllers.proxy.files import CACHED, Files
-from orchestr8.master.controllers.proxy.quoting import Unfit
+from orchestr8.master.controllers.proxy.quoting import InvalidProxyValue
 from orchestr8.master.controllers.routes.model import Listener, Rule
 
 _ANY_LISTENER = Listener(port=80)
@@ -14,11 +14,11 @@ _ANY_LISTENER = Listener(port=80)
 
 @lru_cache(maxsize=CACHED)
 def rule_problem(rule: Rule) -> str:
-    """Return why a match of ``rule`` is left out or answered with 500, or ""."""
+    """Return why a match of ``rule`` would be omitted or respond with 500, or "" if the rule is valid."""
     try:
         for match in rule.matches:
             matches.conditions(match)
             backends.http_lines(rule, match, _ANY_LISTENER, Files())
-    except Unfit as error:
+    except InvalidProxyValue as error:
         return str(error)
     return ""

@@ -1,15 +1,15 @@
-"""Collect the sections and files of one configuration, named by their content, so that equal ones are there once."""
+"""Collect the sections and files of one configuration. They are named by content hash, which deduplicates them."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
 
-from orchestr8.master.controllers.proxy.quoting import Unfit
+from orchestr8.master.controllers.proxy.quoting import InvalidProxyValue
 from orchestr8.master.controllers.routes.model import Certificate
 from orchestr8.pki import brought
 
-CACHED = 8192  # of what is worked out for a rule: a change leaves most as they are
+CACHED = 8192  # size of the per-rule caches; a change leaves most rules untouched
 
 
 def digest(text: str) -> str:
@@ -21,7 +21,7 @@ def section_text(head: str, lines: Iterable[str]) -> str:
 
 
 class Files:
-    """Holds ``texts`` by the names of their files, and ``sections`` of the main file by theirs."""
+    """The auxiliary files (``texts``) and main-file ``sections`` of a configuration, by name."""
 
     def __init__(self) -> None:
         self.texts: dict[str, str] = {}
@@ -43,9 +43,9 @@ class Files:
         return name
 
     def certificate(self, certificate: Certificate) -> str:
-        return self.file("pem", (certificate.key, certificate.chain))  # OpenSSL finds the key sooner
+        return self.file("pem", (certificate.key, certificate.chain))  # OpenSSL loads it faster with the key first
 
     def authorities(self, pem: str) -> str:
         if not (readable := brought.authorities(pem)):
-            raise Unfit("the authorities", "hold no certificate that can be read")
+            raise InvalidProxyValue("the CA bundle", "contains no readable certificate")
         return self.file("pem", (readable,))

@@ -1,4 +1,4 @@
-"""Write what a rule does to requests and answers as lines of HAProxy's backend. Pure; all of it raises ``Unfit``."""
+"""Render a rule's request and response filters as HAProxy backend lines. Pure; raises ``Unfit``."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from orchestr8.master.controllers.routes.model import (
     Redirect,
 )
 
-REQUEST, RESPONSE = "http-request", "http-after-response"  # the latter also sees the proxy's own answers
+REQUEST, RESPONSE = "http-request", "http-after-response"  # the latter also applies to the proxy's own responses
 RATES = "rates"
-BURST_SECONDS = 5  # a client may use the requests of so many seconds at once, as with ingress-nginx
+BURST_SECONDS = 5  # a client can burst this many seconds' worth of requests, as in ingress-nginx
 _WELL_KNOWN_PORTS = {"http": 80, "https": 443}
 _REDIRECTS = (301, 302, 303, 307, 308)
 _INT_MAX = 2**31 - 1
@@ -34,7 +34,7 @@ _TEXTS = {
 
 
 def answer(status: int, condition: str = "") -> str:
-    """Return the line by which the proxy answers itself."""
+    """Return the line that makes the proxy respond with ``status`` itself."""
     text = _TEXTS.get(quoting.number(status, 400, 599), "not served")
     return f'{REQUEST} return status {status} content-type text/plain string "{text}\\n"{condition}'
 
@@ -67,38 +67,38 @@ def limit_lines(access: AccessRules, files: Files) -> Iterator[str]:
             for name, hashed in dict(auth.users).items()
         ]
         realm = auth.realm.replace("\\", "\\\\").replace('"', '\\"')
-        asking = quoting.literal(f'Basic realm="{realm}"')
-        known = f" unless {{ http_auth({files.section('userlist', users)}) }}" if users else ""
-        yield f"{REQUEST} return status 401 hdr www-authenticate {asking}{known}"
+        challenge = quoting.literal(f'Basic realm="{realm}"')
+        unless_authenticated = f" unless {{ http_auth({files.section('userlist', users)}) }}" if users else ""
+        yield f"{REQUEST} return status 401 hdr www-authenticate {challenge}{unless_authenticated}"
 
 
 def cors_lines(cors: Cors) -> Iterator[str]:
-    """Yield the lines that answer a preflight, and those that mark the answers to allowed origins."""
+    """Yield the lines that respond to preflights and add CORS headers for allowed origins."""
     for origin in cors.origins:
         yield f"acl listed req.fhdr(origin) -m reg {quoting.origin(origin)}"
     if cors.origins:
         yield f"{REQUEST} set-var(txn.origin) req.fhdr(origin) if listed"
     yield "acl allowed var(txn.origin) -m found"
     yield "acl preflight var(txn.method) -m found"
-    asks = "METH_OPTIONS { req.fhdr(origin) -m found }"
-    yield f"{REQUEST} set-var(txn.method) req.fhdr(access-control-request-method) if {asks}"
+    is_preflight = "METH_OPTIONS { req.fhdr(origin) -m found }"
+    yield f"{REQUEST} set-var(txn.method) req.fhdr(access-control-request-method) if {is_preflight}"
     yield f"{REQUEST} set-var(txn.headers) req.fhdr(access-control-request-headers) if preflight"
     yield f"{REQUEST} return status 204 if preflight"
-    mark = f"{RESPONSE} set-header access-control"
-    for name in ("allow-origin", "allow-credentials"):  # the backend's own would allow what the route does not
+    set_header = f"{RESPONSE} set-header access-control"
+    for name in ("allow-origin", "allow-credentials"):  # the backend's own headers could allow more than the route does
         yield f"{RESPONSE} del-header access-control-{name}"
-    yield f"{mark}-allow-origin %[var(txn.origin)] if allowed"
+    yield f"{set_header}-allow-origin %[var(txn.origin)] if allowed"
     yield f"{RESPONSE} add-header vary Origin"
     if cors.credentials:
-        yield f"{mark}-allow-credentials true if allowed"
+        yield f"{set_header}-allow-credentials true if allowed"
     if cors.expose:
-        yield f"{mark}-expose-headers {quoting.literal(', '.join(cors.expose))} if allowed"
-    for name, listed, asked in (("methods", cors.methods, "txn.method"), ("headers", cors.headers, "txn.headers")):
-        if "*" in listed:  # browsers do not take a star together with credentials
-            yield f"{mark}-allow-{name} %[var({asked})] if allowed {{ var({asked}) -m found }}"
+        yield f"{set_header}-expose-headers {quoting.literal(', '.join(cors.expose))} if allowed"
+    for name, listed, variable in (("methods", cors.methods, "txn.method"), ("headers", cors.headers, "txn.headers")):
+        if "*" in listed:  # browsers do not accept a wildcard together with credentials
+            yield f"{set_header}-allow-{name} %[var({variable})] if allowed {{ var({variable}) -m found }}"
         elif listed:
-            yield f"{mark}-allow-{name} {quoting.literal(', '.join(listed))} if allowed preflight"
-    yield f"{mark}-max-age {quoting.number(cors.max_age_seconds, 0, _INT_MAX)} if allowed preflight"
+            yield f"{set_header}-allow-{name} {quoting.literal(', '.join(listed))} if allowed preflight"
+    yield f"{set_header}-max-age {quoting.number(cors.max_age_seconds, 0, _INT_MAX)} if allowed preflight"
 
 
 def path_lines(change: PathChange, match: Match) -> Iterator[str]:
@@ -113,20 +113,20 @@ def path_lines(change: PathChange, match: Match) -> Iterator[str]:
         kept = change.value.rstrip("/")
         new = quoting.new_path(kept, rest="\\1") if kept else "'/\\1'"
         pattern = pattern if kept else pattern.replace("(/.*)?", "(?:/+(.*))?")
-    # The match has seen the decoded path. One that only matches so must not reach the backend as it is.
+    # The rule matched the decoded path. Reject a path that matches only when decoded, since it cannot be rewritten.
     yield answer(400, f" unless {{ path -m reg {pattern} }}")
     yield f"{REQUEST} replace-path {pattern} {new}"
-    if change.kind == "Regex":  # a group may bring the first slash itself
+    if change.kind == "Regex":  # a captured group may start with a slash
         yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"
 
 
 def redirect_lines(redirect: Redirect, match: Match, listener: Listener) -> Iterator[str]:
     if redirect.status not in _REDIRECTS:
-        raise quoting.Unfit(redirect.status, "is not the status of a redirect")
+        raise quoting.InvalidProxyValue(redirect.status, "is not a redirect status")
     scheme = quoting.scheme(redirect.scheme or ("http" if listener.protocol == "HTTP" else "https"))
     port = redirect.port or (_WELL_KNOWN_PORTS[scheme] if redirect.scheme else listener.public_port or listener.port)
-    shown = "" if port == _WELL_KNOWN_PORTS[scheme] else f":{quoting.number(port, 1, 65535)}"
+    port_suffix = "" if port == _WELL_KNOWN_PORTS[scheme] else f":{quoting.number(port, 1, 65535)}"
     host = quoting.host(redirect.host) if redirect.host else r"%[req.fhdr(host),regsub(:\d*$,)]"
     if redirect.path is not None:
         yield from path_lines(redirect.path, match)
-    yield f"{REQUEST} redirect location '{scheme}://{host}{shown}%[pathq]' code {redirect.status}"
+    yield f"{REQUEST} redirect location '{scheme}://{host}{port_suffix}%[pathq]' code {redirect.status}"

@@ -1,7 +1,7 @@
-"""Write the listeners of one port as frontends of HAProxy. Pure.
+"""Render the listeners of one port as HAProxy frontends. Pure.
 
-What cannot be written costs only itself: a host or a match is left out, a rule answers 500. A port on which TLS is
-passed through has a frontend that reads the server name, and hands all other connections to an inner one.
+Invalid input affects only itself: an invalid host or match is omitted, and an invalid rule responds with 500. A port
+with TLS passthrough has a frontend that inspects the SNI and forwards all other connections to an inner frontend.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from orchestr8.master.controllers.routes.model import HostPattern, Listener, Mat
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 _CONNECTION = "tcp-request content"
 _HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
-# Paths are compared as backends will read them: else /%61dmin would get past what guards /admin.
+# Match the normalized path, as backends will see it. Otherwise /%61dmin would bypass the rules for /admin.
 _PATH_LINES = (
     f"{REQUEST} set-var(txn.path) path",
     f"{REQUEST} set-var(txn.odd) bool(1) if {{ var(txn.path) -m sub % // /. }}",
@@ -33,23 +33,25 @@ _PATH_LINES = (
 )
 
 
-def port_sections(port: int, given: Sequence[Listener], challenges: Pairs, files: Files) -> Iterator[str]:
-    """Yield the frontends for the listeners of ``port``; the first one says whether it speaks TLS."""
-    is_plain = given[0].protocol == "HTTP"
-    listeners = order.by_host(each for each in given if (each.protocol == "HTTP") == is_plain and _is_fit(each.host))
-    sites = [site for site in order.sites(listeners) if _is_fit(site.host)]
+def port_sections(port: int, port_listeners: Sequence[Listener], challenges: Pairs, files: Files) -> Iterator[str]:
+    """Yield the frontends for the listeners on ``port``. The first listener determines whether the port uses TLS."""
+    is_plain = port_listeners[0].protocol == "HTTP"
+    listeners = order.by_host(
+        each for each in port_listeners if (each.protocol == "HTTP") == is_plain and _is_valid_host(each.host)
+    )
+    sites = [site for site in order.sites(listeners) if _is_valid_host(site.host)]
     if is_plain:
-        lines = [*_binds(port, ""), *_challenges(challenges), *_http(sites, "http", files)]
+        lines = [*_binds(port, ""), *_challenges(challenges), *_http_lines(sites, "http", files)]
         yield section_text(f"frontend http-{port}", lines)
         return
     tls = server_names.bind_options(sites, listeners, files)
     if any(each.protocol == "TLS" for each in listeners.values()):
-        yield from _by_server_name(port, sites, tls, files)
+        yield from _sni_frontends(port, sites, tls, files)
     elif tls:
-        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http(sites, "https", files)])
+        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http_lines(sites, "https", files)])
 
 
-def _is_fit(host: HostPattern) -> bool:
+def _is_valid_host(host: HostPattern) -> bool:
     return not host.name or quoting.is_host(host.name)
 
 
@@ -59,17 +61,17 @@ def _binds(port: int, options: str) -> list[str]:
 
 def _challenges(challenges: Pairs) -> Iterator[str]:
     for token, answer in challenges:
-        with contextlib.suppress(quoting.Unfit):
-            asked = f"{{ path -m str {quoting.word(CHALLENGE_PATH + token)} }}"
-            yield f"{REQUEST} return status 200 content-type text/plain string {quoting.word(answer)} if {asked}"
+        with contextlib.suppress(quoting.InvalidProxyValue):
+            condition = f"{{ path -m str {quoting.word(CHALLENGE_PATH + token)} }}"
+            yield f"{REQUEST} return status 200 content-type text/plain string {quoting.word(answer)} if {condition}"
 
 
-def _http(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
-    yield "tcp-request session set-var(sess.client) src,concat()"  # as text, once for all requests of a connection
+def _http_lines(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
+    yield "tcp-request session set-var(sess.client) src,concat()"  # converted to text once per connection
     yield from _PATH_LINES
     yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
     if scheme == "https":
-        yield from _misdirected(sites, files)
+        yield from _misdirected_lines(sites, files)
     yield f"{REQUEST} set-header x-forwarded-for %[var(sess.client)]"
     yield f"{REQUEST} set-header x-real-ip %[var(sess.client)]"
     yield f"{REQUEST} set-header x-forwarded-proto {scheme}"
@@ -78,28 +80,28 @@ def _http(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[st
     found = matches.Matches()
     for number, site in enumerate(sites):
         listener = site.listener
-        place = Listener(port=listener.port, protocol=listener.protocol, public_port=listener.public_port)
+        listener_key = Listener(port=listener.port, protocol=listener.protocol, public_port=listener.public_port)
         for rank, (match, rule) in enumerate(site.steps if listener.protocol != "TLS" else ()):
-            backend, its_files = _backend(rule, match, place)
-            files.update(its_files)
-            with contextlib.suppress(quoting.Unfit):
+            backend, backend_files = _backend(rule, match, listener_key)
+            files.update(backend_files)
+            with contextlib.suppress(quoting.InvalidProxyValue):
                 found.add(number, rank, match, backend)
     yield from found.lines(files)
 
 
 @lru_cache(maxsize=CACHED)
 def _backend(rule: Rule, match: Match, listener: Listener) -> tuple[str, Files]:
-    """Return the name of the backend for a match, and its section with the files that it needs."""
+    """Return the name of the backend for a match, and the section and files that it needs."""
     files = Files()
     try:
         return files.section("backend", backends.http_lines(rule, match, listener, files)), files
-    except quoting.Unfit:
+    except quoting.InvalidProxyValue:
         files = Files()
         return files.section("backend", [filters.answer(500)]), files
 
 
-def _misdirected(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
-    """Yield the lines that keep a connection made for one listener from another that has asked for it."""
+def _misdirected_lines(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
+    """Yield the lines that respond with 421 to a request for a strict listener over another listener's connection."""
     numbers = {site.host: number for number, site in enumerate(sites)}
     strict = {
         number: site.listener
@@ -119,32 +121,32 @@ def _misdirected(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
         yield filters.answer(421, " if guarded !same || guarded !{ ssl_c_used }")
 
 
-def _by_server_name(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
+def _sni_frontends(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
     inner = {protocol: f'"unix@${{RUN}}/{protocol}-{port}"' for protocol in ("HTTPS", "TLS")}
     outer: list[str] = []
-    ended: list[str] = []
+    terminated: list[str] = []
     for number, site in enumerate(sites):
         listener = site.listener
         if listener.certificates:
             lines = ["mode tcp", "retry-on conn-failure", f"server inner {inner[listener.protocol]} send-proxy-v2"]
             outer.append(f"{number} {files.section('backend', lines)}")
         if listener.protocol == "TLS" and site.steps:
-            with contextlib.suppress(quoting.Unfit):
+            with contextlib.suppress(quoting.InvalidProxyValue):
                 lines = backends.tcp_lines(site.steps[0][1], files, is_decrypted=bool(listener.certificates))
                 backend = files.section("backend", lines)
-                (ended if listener.certificates else outer).append(f"{number} {backend}")
-    waiting = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
-    choice = _tcp("req.ssl_sni,lower", sites, outer, files)
-    yield section_text(f"frontend names-{port}", ["mode tcp", *_binds(port, ""), *waiting, *choice])
+                (terminated if listener.certificates else outer).append(f"{number} {backend}")
+    await_hello = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
+    choice = _tcp_lines("req.ssl_sni,lower", sites, outer, files)
+    yield section_text(f"frontend names-{port}", ["mode tcp", *_binds(port, ""), *await_hello, *choice])
     if tls and any(site.listener.protocol == "HTTPS" for site in sites):
-        lines = [f"bind {inner['HTTPS']} accept-proxy {tls}", *_http(sites, "https", files)]
+        lines = [f"bind {inner['HTTPS']} accept-proxy {tls}", *_http_lines(sites, "https", files)]
         yield section_text(f"frontend https-{port}", lines)
-    if ended:
-        choice = _tcp("ssl_fc_sni,lower", sites, ended, files)
+    if terminated:
+        choice = _tcp_lines("ssl_fc_sni,lower", sites, terminated, files)
         yield section_text(f"frontend tls-{port}", ["mode tcp", f"bind {inner['TLS']} accept-proxy {tls}", *choice])
 
 
-def _tcp(name: str, sites: Sequence[order.Site], chosen: list[str], files: Files) -> Iterator[str]:
+def _tcp_lines(name: str, sites: Sequence[order.Site], chosen: list[str], files: Files) -> Iterator[str]:
     yield 'log-format "%ci %ft to %si:%sp failed: %ts"'
     yield from matches.site_lines(_CONNECTION, name, "txn.site", sites, files)
     yield f"use_backend %[var(txn.site),map_str({files.file('map', chosen)})]"

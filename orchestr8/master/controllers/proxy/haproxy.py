@@ -1,6 +1,6 @@
-"""Translate the model of routes into the files of HAProxy, version 2.6 and later. Pure.
+"""Translate the route model into configuration files for HAProxy 2.6 and later. Pure.
 
-What differs from node to node comes from ``supervisor.sh`` as variables: RUN, ADDRESS, IPV6 and AUTHORITIES.
+``supervisor.sh`` passes node-specific values as the variables RUN, ADDRESS, IPV6 and AUTHORITIES.
 
 Source: HAProxy's configuration manual.
 """
@@ -14,34 +14,35 @@ from orchestr8.master.controllers.proxy.files import Files, section_text
 from orchestr8.master.controllers.routes.model import Listener, Routes
 
 MAIN_FILE = "haproxy.cfg"
-OLD_PROCESS_SECONDS = 24 * 3600  # what is open at a change may stay so long
+OLD_PROCESS_SECONDS = 24 * 3600  # how long existing connections can stay open after a reload
 CONNECT_SECONDS = 5
-HEADER_BYTES_MAX = 32 * 1024  # all headers of a request or an answer
+HEADER_BYTES_MAX = 32 * 1024  # total header size of a request or response
 _GLOBAL = (
     'stats socket "${RUN}/admin" mode 600 level admin expose-fd listeners',
     f"hard-stop-after {OLD_PROCESS_SECONDS}s",
-    "noreuseport",  # a port that another program has is refused, not shared with it
+    "noreuseport",  # fail if another program uses the port, instead of sharing it
     "fd-hard-limit 100000",
     f"tune.bufsize {HEADER_BYTES_MAX}",
     "expose-experimental-directives",  # normalize-uri
     "ssl-default-bind-options ssl-min-ver TLSv1.2",
     "ssl-load-extra-files none",
-    "httpclient.ssl.verify none",  # nothing uses it, and it would read the system's authorities at each start
+    "httpclient.ssl.verify none",  # unused, and it would load the system CA certificates at every start
     "log fd@3 format raw daemon",
 )
-# A session that one listener has verified could be resumed at another, which trusts other clients.
-_NO_RESUMING = ("tune.ssl.cachesize 0", "ssl-default-bind-options no-tls-tickets")
+# A TLS session verified by one listener could be resumed on another that trusts different clients.
+_NO_SESSION_RESUMPTION = ("tune.ssl.cachesize 0", "ssl-default-bind-options no-tls-tickets")
 _DEFAULTS = (
     "mode http",
     "log global",
     'log-format "%ci %HM %{+Q}HPO to %si:%sp failed: %ST %ts"',
     "option dontlog-normal",
     "option dontlognull",
-    "option idle-close-on-response",  # an old process does not close a connection that a request may be on its way to
+    # an old process must not close an idle connection while a request may be in flight
+    "option idle-close-on-response",
     "balance roundrobin",
     "http-reuse always",
     "retries 3",
-    "retry-on conn-failure empty-response",  # a pod that is just going is left for another one
+    "retry-on conn-failure empty-response",  # retry on another pod if one is terminating
     "option redispatch 1",
     f"timeout connect {CONNECT_SECONDS}s",
     "timeout http-request 30s",
@@ -55,7 +56,7 @@ _QUIET = f"{filters.REQUEST} set-log-level silent"
 
 
 def configuration(routes: Routes) -> dict[str, str]:
-    """Return the text of each file by its name."""
+    """Return the contents of each file, by name."""
     files = Files()
     ports: dict[int, list[Listener]] = defaultdict(list)
     for listener in routes.listeners:
@@ -70,9 +71,9 @@ def configuration(routes: Routes) -> dict[str, str]:
     rates = f"stick-table type string len 72 size 100k expire 1m store gpc0,gpc0_rate({filters.BURST_SECONDS}s)"
     scripts = [f"lua-load-per-thread {name}" for name in files.texts if name.endswith(".lua")]
     sections = [
-        section_text("global", (*_GLOBAL, *scripts, *(_NO_RESUMING if verifies_clients else ()))),
+        section_text("global", (*_GLOBAL, *scripts, *(_NO_SESSION_RESUMPTION if verifies_clients else ()))),
         section_text("defaults", _DEFAULTS),
-        section_text("frontend idle", ['bind "unix@${RUN}/idle"']),  # HAProxy does not start without any
+        section_text("frontend idle", ['bind "unix@${RUN}/idle"']),  # HAProxy needs at least one frontend to start
         *served,
         section_text(f"backend {matches.UNMATCHED}", (_QUIET, filters.answer(404))),
         section_text(f"backend {filters.RATES}", [rates]),

@@ -1,8 +1,8 @@
-"""Write how HAProxy finds the site of a host and the backend of a request. Pure.
+"""Render the HAProxy lookups from host to site, and from request to backend. Pure.
 
-Hosts and plain paths are keys of maps, so their number costs a request nothing. A path's value is ``RANK:BACKEND``,
-where the rank is the match's place in its site's order. Only a match with further conditions is a line, which takes the
-request if it holds and has a better rank than what was found so far.
+Hosts and plain paths are map keys, so the cost per request does not grow with their number. A path maps to
+``RANK:BACKEND``, where the rank is the match's position in its site's order. Only matches with further conditions
+become lines. Such a line takes the request if its conditions hold and it outranks the best match so far.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from orchestr8.master.controllers.routes.order import Site
 
 UNMATCHED = "unmatched"
 _LAST_RANK = 2**31 - 1
-# Stands behind a request's path, which has no such segment: so one lookup finds exact paths and prefixes, and /foo is
-# no prefix of /foobar.
+# Appended to the normalized request path, which cannot contain this segment. One lookup then finds both exact paths and
+# prefixes, and the prefix /foo does not match /foobar.
 _END = "/../"
 
 
 def site_lines(when: str, name: str, variable: str, sites: Sequence[Site], files: Files) -> Iterator[str]:
-    """Yield the lines that set ``variable`` to the number of the site for the host that the fetch ``name`` gives."""
+    """Yield the lines that set ``variable`` to the site number for the host returned by the sample fetch ``name``."""
     exact, one_label, many_labels, rest = [], [], [], len(sites)
     for number, site in enumerate(sites):
         host = site.host
@@ -46,20 +46,22 @@ def site_lines(when: str, name: str, variable: str, sites: Sequence[Site], files
 
 
 def conditions(match: Match) -> list[str]:
-    """Return what a line must ask of a request. Raises ``Unfit``."""
+    """Return the ACL conditions that a request must meet. Raises ``Unfit``."""
     if match.path_type == "Regex":
         found = [f"var(txn.path) -m reg {quoting.regex(match.path)}"]
     else:
         found = [f"var(txn.path),concat({_END}) -m beg -- {quoting.word(_key(match))}"]
     if match.method:
         found.append(f"method -- {quoting.token(match.method)}")
-    found += [f"{quoting.fetch('req.fhdr', each.name)} {_compared(each)}" for each in match.headers]
-    found += [f"{quoting.fetch('url_param', each.name, '),url_dec(1)')} {_compared(each)}" for each in match.query]
-    quoting.number(len(found), 1, 48)  # a line has 64 words
+    found += [f"{quoting.fetch('req.fhdr', each.name)} {_value_comparison(each)}" for each in match.headers]
+    found += [
+        f"{quoting.fetch('url_param', each.name, '),url_dec(1)')} {_value_comparison(each)}" for each in match.query
+    ]
+    quoting.number(len(found), 1, 48)  # a configuration line is limited to 64 words
     return found
 
 
-def _compared(match: ValueMatch) -> str:
+def _value_comparison(match: ValueMatch) -> str:
     if not match.value:
         return "-m len 0"
     return f"-m reg {quoting.regex(match.value)}" if match.regex else f"-m str -- {quoting.word(match.value)}"
@@ -71,7 +73,7 @@ def _key(match: Match) -> str:
 
 
 class Matches:
-    """Collects the matches of one port, site after site and each in its order."""
+    """The matches of one port. They must be added site by site, in rank order."""
 
     def __init__(self) -> None:
         self._paths: dict[str, str] = {}
@@ -79,15 +81,15 @@ class Matches:
         self._lines: list[str] = []
 
     def add(self, site: int, rank: int, match: Match, backend: str) -> None:
-        """Send what ``match`` asks for to ``backend``. Raises ``Unfit``."""
+        """Route the requests that ``match`` selects to ``backend``. Raises ``Unfit``."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
         if is_plain and quoting.is_map_key(key := f"{site}{_key(match)}"):
-            # The longest key wins in the map, so one below a prefix of a better rank must stay out.
+            # The longest key wins in the map, so skip a key that is below a higher-ranked prefix.
             if not any(key[: end + 1] in self._paths for end, char in enumerate(key) if char == "/"):
                 self._paths[key] = f"{rank}:{backend}"
             return
-        asked = (f"var(txn.site) -m str {site}", f"var(txn.to),field(1,:) -m int gt {rank}", *conditions(match))
-        names = [self._acls.setdefault(each, f"c{len(self._acls)}") for each in asked]
+        required = (f"var(txn.site) -m str {site}", f"var(txn.to),field(1,:) -m int gt {rank}", *conditions(match))
+        names = [self._acls.setdefault(each, f"c{len(self._acls)}") for each in required]
         self._lines.append(f"{REQUEST} set-var(txn.to) str({rank}:{backend}) if {' '.join(names)}")
 
     def lines(self, files: Files) -> Iterator[str]:

@@ -1,7 +1,8 @@
-"""Check and quote every text of a user on its way into HAProxy's files. Nothing else writes such a text there.
+"""Validate and quote user input for HAProxy's files. All user input in those files passes through this module.
 
-Each function returns what may stand in the configuration, or raises ``Unfit``. Between single quotes HAProxy obeys
-nothing but the next quote and the end of the line; formats also obey ``%``, and arguments of fetches a backslash.
+Each function returns text that is safe in the configuration, or raises ``InvalidProxyValue``. Inside single quotes
+HAProxy interprets only the closing quote and the end of the line. Log formats also interpret ``%``, and fetch arguments
+a backslash.
 
 Source: HAProxy's configuration manual, 2.2 "Quoting and escaping".
 """
@@ -22,64 +23,64 @@ _TOKEN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]{1,256}")
 _HOST = re.compile(r"(\*\.)?[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63}){0,126}")
 _HOST_CHARS_MAX = 253
 _FRAMING = ("content-length", "transfer-encoding")
-_IN_PATHS = "/%:@!$&'()*+,;="
+_PATH_SAFE_CHARS = "/%:@!$&'()*+,;="
 _PLAIN = re.compile("[!-~]*")
-# A costlier hash would let one site hold up all others: HAProxy computes it for each request.
+# HAProxy computes the hash on every request, so a more expensive one would let one site stall all others.
 _PASSWORD_HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}|\$[156]\$[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{22,86}"
 )
 _ESCAPE = r"\\[dDwWsS -/:-@\[-`{-~]"
-# The parts of expressions that PCRE2, which HAProxy has, is known to take wherever Python's ``re`` does.
+# The regex constructs that HAProxy's PCRE2 is known to accept wherever Python's ``re`` does.
 _REGEX_PART = re.compile(
     rf"{_ESCAPE}|\\[bB]|\[(?!([:.=])(?:\\.|[^\]])*\1\])\^?+(?:{_ESCAPE}|[^\\\[\]])+\]"
     r"|\(\?(?:[:=!]|i[:)]|P<[A-Za-z]\w{0,30}>)|\((?!\?)|\{(?P<least>\d{1,4})(?:,(?P<most>\d{0,4}))?\}|[^\\\[({]"
 )
 _GROUPS_MAX = 50
-_REGEX_STEPS = "(*LIMIT_MATCH=100000)"  # an expression that backtracks without end does not match
+_REGEX_STEPS = "(*LIMIT_MATCH=100000)"  # runaway backtracking counts as no match
 
 
-class Unfit(ValueError):
-    """Says why a text cannot be given to HAProxy."""
+class InvalidProxyValue(ValueError):
+    """A value cannot be used in the HAProxy configuration."""
 
-    def __init__(self, text: object, why: str) -> None:
+    def __init__(self, text: object, reason: str) -> None:
         shown = ascii(text)
-        super().__init__(f"{shown if len(shown) <= _SHOWN_CHARS else shown[:_SHOWN_CHARS] + '...'} {why}")
+        super().__init__(f"{shown if len(shown) <= _SHOWN_CHARS else shown[:_SHOWN_CHARS] + '...'} {reason}")
 
 
 def word(text: str) -> str:
-    """Quote a text that HAProxy takes as it is."""
+    """Quote text that HAProxy uses verbatim."""
     if not text or len(text) > _CHARS_MAX:
-        raise Unfit(text, f"must have 1 to {_CHARS_MAX} characters")
+        raise InvalidProxyValue(text, f"must have 1 to {_CHARS_MAX} characters")
     return _quoted(text)
 
 
 def literal(text: str) -> str:
-    """Quote a text for a place where HAProxy expects a format."""
+    """Quote text for a position where HAProxy expects a log format."""
     return word(text).replace("%", "%%") if text else "%[str()]"
 
 
 def token(text: str) -> str:
     """Quote the name of a method or cookie."""
     if not _TOKEN.fullmatch(text):
-        raise Unfit(text, "is not a name that HTTP allows")
+        raise InvalidProxyValue(text, "is not a valid HTTP token")
     return _quoted(text)
 
 
 def changed_header(name: str) -> str:
     if name.lower() in _FRAMING:
-        raise Unfit(name, "says where a message ends, and cannot be changed")
+        raise InvalidProxyValue(name, "determines the message framing and cannot be changed")
     return token(name)
 
 
 def fetch(function: str, name: str, rest: str = ")") -> str:
-    """Quote a fetch of the header or parameter ``name``; ``function`` and ``rest`` are ours."""
+    """Quote a fetch of the header or parameter ``name``. ``function`` and ``rest`` must not be user input."""
     token(name)
     return _quoted(function + "(" + name.replace("'", "\\'") + rest)
 
 
 def cookie_attribute(name: str, value: str) -> str:
     if ";" in value:
-        raise Unfit(value, "must have no semicolon")
+        raise InvalidProxyValue(value, "must not contain a semicolon")
     return word(f"{name}={value}")
 
 
@@ -88,21 +89,21 @@ def is_host(text: str) -> bool:
 
 
 def host(text: str) -> str:
-    """Return the name of one host, which needs no quotes anywhere."""
+    """Validate and return a hostname, which is safe without quotes."""
     if not is_host(text.lower()) or text.startswith("*"):
-        raise Unfit(text, "is not the name of a host")
+        raise InvalidProxyValue(text, "is not a valid hostname")
     return text.lower()
 
 
 def scheme(text: str) -> str:
     if text not in ("http", "https"):
-        raise Unfit(text, "is neither http nor https")
+        raise InvalidProxyValue(text, "is neither http nor https")
     return text
 
 
-def number(value: int, least: int, most: int) -> int:
-    if not least <= value <= most:
-        raise Unfit(value, f"must be between {least} and {most}")
+def number(value: int, minimum: int, maximum: int) -> int:
+    if not minimum <= value <= maximum:
+        raise InvalidProxyValue(value, f"must be between {minimum} and {maximum}")
     return value
 
 
@@ -110,9 +111,9 @@ def endpoint(address: str, port: int) -> str:
     try:
         parsed = parse_address(address)
     except ValueError:
-        raise Unfit(address, "is not an IP address") from None
-    if parsed.is_unspecified:  # HAProxy would dial the address that the client has dialled
-        raise Unfit(address, "is not the address of a host")
+        raise InvalidProxyValue(address, "is not an IP address") from None
+    if parsed.is_unspecified:  # HAProxy would connect to the client's original destination
+        raise InvalidProxyValue(address, "is not a host address")
     return f"ipv{parsed.version}@{parsed}:{number(port, 1, 65535)}"
 
 
@@ -120,67 +121,72 @@ def network(text: str) -> str:
     try:
         return str(parse_network(text, strict=False))
     except ValueError:
-        raise Unfit(text, "is not a network such as 10.0.0.0/8") from None
+        raise InvalidProxyValue(text, "is not a CIDR such as 10.0.0.0/8") from None
 
 
 def password_hash(text: str) -> str:
     if not _PASSWORD_HASH.fullmatch(text):
-        raise Unfit("a password's hash", "must be bcrypt of a cost up to 10 (htpasswd -B), SHA-256 or SHA-512 crypt")
+        raise InvalidProxyValue(
+            "the password hash",
+            "must be bcrypt with a cost of at most 10 (htpasswd -B), SHA-256 crypt or SHA-512 crypt",
+        )
     return _quoted(text)
 
 
 def decoded_path(text: str) -> str:
-    """Return a path as requests' paths are compared with it, not yet quoted."""
+    """Return the decoded, unquoted path that request paths are compared with."""
     if not text.startswith("/"):
-        raise Unfit(text, "must begin with /")
+        raise InvalidProxyValue(text, "must start with /")
     decoded = unquote(text, errors="surrogateescape")
     word(decoded)
     return decoded
 
 
 def is_map_key(text: str) -> bool:
-    """Tell whether a text can stand in a map, which knows no quotes."""
+    """Return whether the text can be a map key. Maps do not support quoting."""
     return _PLAIN.fullmatch(text) is not None
 
 
 def new_path(text: str, *, groups: bool = False, rest: str = "") -> str:
-    """Quote what replaces a path. ``groups``: $1 to $9 stand for those of the match. ``rest`` is ours."""
+    """Quote a replacement path. With ``groups``, $1 to $9 are capture groups. ``rest`` must not be user input."""
     word(text)
     if not text.startswith("/"):
-        raise Unfit(text, "must begin with /")
-    encoded = quote(text, safe=_IN_PATHS).replace("%", "%%")
+        raise InvalidProxyValue(text, "must start with /")
+    encoded = quote(text, safe=_PATH_SAFE_CHARS).replace("%", "%%")
     return _quoted((re.sub(r"\$([1-9])", r"\\\1", encoded) if groups else encoded) + rest)
 
 
 @lru_cache(maxsize=_CHARS_MAX)
 def regex(text: str) -> str:
-    """Quote an expression that is to match a whole text."""
+    """Quote a regular expression, anchored to match the whole text."""
     word(text)
     position, size = 0, len(text)
     while position < len(text):
         part = _REGEX_PART.match(text, position) if text.isascii() else None
         if part is None:
-            raise Unfit(text, f"is an expression that the proxy does not take, from character {position + 1} on")
-        if part["least"] and text[position - 1 : position] == ")":  # PCRE2 writes a repeated group out
+            raise InvalidProxyValue(
+                text, f"uses regular expression syntax that the proxy does not support, at character {position + 1}"
+            )
+        if part["least"] and text[position - 1 : position] == ")":  # PCRE2 expands a repeated group
             size *= max(int(part["least"]), int(part["most"] or 0)) + 1
         position = part.end()
     if size > _CHARS_MAX or text.count("(") > _GROUPS_MAX:
-        raise Unfit(text, "is too large an expression")
+        raise InvalidProxyValue(text, "is too large a regular expression")
     try:
         with warnings.catch_warnings(action="ignore"):
             re.compile(text)
     except re.error as error:
-        raise Unfit(text, f"is not a regular expression: {error.msg}") from None
+        raise InvalidProxyValue(text, f"is not a valid regular expression: {error.msg}") from None
     return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z")
 
 
 def origin(text: str) -> str:
-    """Quote an expression for an origin in which ``*`` stands for any part of the host."""
+    """Quote a regular expression for an origin in which ``*`` matches any part of the host."""
     word(text)
     return regex("(?i)" + (".+" if text == "*" else "[^/]+".join(re.escape(part) for part in text.split("*"))))
 
 
 def _quoted(text: str) -> str:
     if _CONTROL.search(text):
-        raise Unfit(text, "must have no control character")
+        raise InvalidProxyValue(text, "must not contain control characters")
     return "'" + text.replace("'", "'\\''") + "'"

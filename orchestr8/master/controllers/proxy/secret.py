@@ -1,6 +1,6 @@
-"""Pack a configuration into the Secret that proxies mount. Pure.
+"""Pack a configuration into the Secret that the proxies mount. Pure.
 
-The files travel as one compressed archive: a proxy reads all of one version, and more of them fit.
+The files are stored as one compressed archive, so a proxy always reads a consistent version and more routes fit.
 """
 
 from __future__ import annotations
@@ -25,53 +25,54 @@ from orchestr8.master.controllers.routes.model import Listener, Routes
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Write
 from orchestr8.store.view import View
 
-CONFIG_BYTES_MAX = 768 * KIB  # in base64 it is 1 MiB, which masters of every version can write
+CONFIG_BYTES_MAX = 768 * KIB  # 1 MiB in base64, which masters of every version can write
 VERSION_KEY, ARCHIVE_KEY = "version", "routes.tar.gz"
 NO_ROOM = (
-    f"the proxies' configuration is full ({CONFIG_BYTES_MAX // KIB} KiB), and this namespace has more than its share of"
-    " it: use fewer certificates, hosts or rules"
+    f"the proxy configuration is full ({CONFIG_BYTES_MAX // KIB} KiB) and this namespace exceeds its share: use "
+    "fewer certificates, hosts or rules"
 )
 
 
 class TooLarge(Exception):
-    """Says that a configuration does not fit into a Secret."""
+    """The configuration does not fit in a Secret."""
 
     def __init__(self, size_bytes: int) -> None:
-        text = f"all routes together need {size_bytes} bytes of configuration, {CONFIG_BYTES_MAX} can be told to nodes"
-        self.message = f"{text}: changes are not served any more"
+        text = f"the routes need {size_bytes} bytes of proxy configuration, but the limit is {CONFIG_BYTES_MAX}"
+        self.message = f"{text}: changes are no longer applied"
         super().__init__(self.message)
 
 
 class FittedConfiguration(msgspec.Struct, frozen=True):
-    """Holds the data of a Secret, and what there was no room for."""
+    """The Secret data, and the entries that were omitted to make it fit."""
 
     data: dict[str, bytes]
-    left_out: frozenset[room.Holding]
+    left_out: frozenset[room.ConfigEntry]
 
 
 def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: Iterable[PlannedEvent]) -> Plan:
-    """Plan that ``proxies`` get their routes, and the ``events`` that are new. None removes the Secret.
+    """Plan the Secret for ``proxies``, and the ``events`` not yet recorded. ``routes`` None deletes the Secret.
 
-    Raises TooLarge if what belongs to no namespace does not fit.
+    Raises TooLarge if the parts that belong to no namespace do not fit.
     """
-    marked = complaints.marked(events)
-    data = {**fitted(routes).data, complaints.TOLD_KEY: b"".join(marked)} if routes is not None else None
-    untold = complaints.untold(marked, view.get(Secret, names.NAMESPACE, proxies.secret))
-    return Plan(tuple(secret_writes(view, proxies.secret, data)), untold)
+    by_hash = complaints.events_by_hash(events)
+    data = {**fitted(routes).data, complaints.RECORDED_EVENTS_KEY: b"".join(by_hash)} if routes is not None else None
+    new_events = complaints.unrecorded_events(by_hash, view.get(Secret, names.NAMESPACE, proxies.secret))
+    return Plan(tuple(secret_writes(view, proxies.secret, data)), new_events)
 
 
-@lru_cache(maxsize=4)  # most decisions, and `status`, find the routes as they were
+@lru_cache(maxsize=4)  # the routes are unchanged in most reconciles and `status` calls
 def fitted(routes: Routes) -> FittedConfiguration:
     data: dict[str, bytes] = {}
 
     def fill(listeners: tuple[Listener, ...]) -> float:
         data.update(packed(haproxy.configuration(msgspec.structs.replace(routes, listeners=listeners))))
-        return (sum(map(len, data.values())) + complaints.TOLD_BYTES_MAX) / CONFIG_BYTES_MAX
+        return (sum(map(len, data.values())) + complaints.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
 
-    return FittedConfiguration(data, room.overflow(routes.listeners, fill))  # its last try is what stays
+    # ``data`` holds the result of the last attempt
+    return FittedConfiguration(data, room.overflow(routes.listeners, fill))
 
 
-def left_out(routes: Routes | None) -> frozenset[room.Holding]:
+def left_out(routes: Routes | None) -> frozenset[room.ConfigEntry]:
     return fitted(routes).left_out if routes is not None else frozenset()
 
 
@@ -82,24 +83,25 @@ def packed(files: Mapping[str, str]) -> dict[str, bytes]:
             member, data = tarfile.TarInfo(name), text.encode()
             member.size = len(data)
             tar.addfile(member, io.BytesIO(data))
-    version = digest(files[haproxy.MAIN_FILE] + files.get(backends.FORBIDDEN, ""))  # it names all others by content
+    # the main file names all others by content hash
+    version = digest(files[haproxy.MAIN_FILE] + files.get(backends.FORBIDDEN, ""))
     archive = gzip.compress(out.getvalue(), compresslevel=6, mtime=0)
     return {VERSION_KEY: f"{version}\n".encode(), ARCHIVE_KEY: archive, SUPERVISOR_KEY: SUPERVISOR}
 
 
 def check_size(data: Mapping[str, bytes]) -> None:
-    """Raise TooLarge unless ``data`` fits into a Secret."""
+    """Raise TooLarge unless ``data`` fits in a Secret."""
     if (size_bytes := sum(map(len, data.values()))) > CONFIG_BYTES_MAX:
         raise TooLarge(size_bytes)
 
 
 def secret_writes(view: View, name: str, data: dict[str, bytes] | None) -> list[Write]:
-    """Return the write, if any, that makes the Secret ``name`` hold ``data``; None removes it. Raises TooLarge."""
-    known = view.get(Secret, names.NAMESPACE, name)
+    """Return the write, if any, that sets the Secret ``name`` to ``data``; None deletes it. Raises TooLarge."""
+    stored = view.get(Secret, names.NAMESPACE, name)
     if data is None:
-        return [Remove(known)] if known is not None else []
+        return [Remove(stored)] if stored is not None else []
     check_size(data)
-    if known is None:
+    if stored is None:
         meta = ObjectMeta(name=name, namespace=names.NAMESPACE, labels={names.POD_LABEL: "config"})
         return [Create(Secret(metadata=meta, data=data, type="Opaque"))]
-    return [] if known.data == data else [Update(msgspec.structs.replace(known, data=data))]
+    return [] if stored.data == data else [Update(msgspec.structs.replace(stored, data=data))]

@@ -1,7 +1,7 @@
-"""Write which certificate a port shows for which server name, as HAProxy's ``crt-list``. Pure.
+"""Render HAProxy's ``crt-list``, which selects a port's certificate by server name. Pure.
 
-Names come from listeners, and from a certificate only as far as its listener has them: nobody's certificate is shown
-for the host of another.
+Names come from the listeners. A name from a certificate is used only if its listener serves that name, so a certificate
+is never presented for another owner's host.
 """
 
 from __future__ import annotations
@@ -15,37 +15,37 @@ from orchestr8.master.controllers.routes import order
 from orchestr8.master.controllers.routes.model import Certificate, HostPattern, Listener
 from orchestr8.pki.brought import host_names
 
-_NAMES_IN_A_LINE = 200  # it may have 64 KiB
-_NO_HANDSHAKE = "ssl-max-ver TLSv1.2 ciphers PSK-AES128-GCM-SHA256"  # it needs a shared key, and there is none
-_NO_NAME = "default.invalid"  # a line without names would be shown for all that its certificate has
+_NAMES_PER_LINE = 200  # a line is limited to 64 KiB
+_NO_HANDSHAKE = "ssl-max-ver TLSv1.2 ciphers PSK-AES128-GCM-SHA256"  # requires a pre-shared key, and none is configured
+_NO_NAME = "default.invalid"  # a line without names would apply to every name in its certificate
 
 
 def bind_options(sites: Sequence[order.Site], listeners: dict[HostPattern, Listener], files: Files) -> str:
-    """Return the options of the ``bind`` that ends TLS; "" if no listener has a certificate."""
-    shown: dict[tuple[Certificate, str], list[str]] = defaultdict(list)
+    """Return the options of the ``bind`` that terminates TLS, or "" if no listener has a certificate."""
+    presented: dict[tuple[Certificate, str], list[str]] = defaultdict(list)
     default = listeners.get(HostPattern())
-    if default is not None and default.certificates:  # the first line is for all names that no other has
-        shown[default.certificates[0], _options(default, files)].append(_NO_NAME)
-    has_default = bool(shown)
-    bare = [site.host.name for site in sites if site.host.name and not site.listener.certificates]
+    if default is not None and default.certificates:  # the first line is the default for unmatched names
+        presented[default.certificates[0], _options(default, files)].append(_NO_NAME)
+    has_default = bool(presented)
+    without_certificate = [site.host.name for site in sites if site.host.name and not site.listener.certificates]
     for name, listener in _names(sites, listeners).items():
-        for certificate in fitting(name, listener.certificates) or listener.certificates[:1]:
-            shown[certificate, _options(listener, files)].append(name)
-    if not shown:
+        for certificate in matching_certificates(name, listener.certificates) or listener.certificates[:1]:
+            presented[certificate, _options(listener, files)].append(name)
+    if not presented:
         return ""
-    shown[next(iter(shown))[0], _NO_HANDSHAKE] += bare
+    presented[next(iter(presented))[0], _NO_HANDSHAKE] += without_certificate
     lines = [
-        f"{files.certificate(certificate)} [{options}] {' '.join(names[start : start + _NAMES_IN_A_LINE])}"
-        for (certificate, options), names in shown.items()
-        for start in range(0, len(names), _NAMES_IN_A_LINE)
+        f"{files.certificate(certificate)} [{options}] {' '.join(names[start : start + _NAMES_PER_LINE])}"
+        for (certificate, options), names in presented.items()
+        for start in range(0, len(names), _NAMES_PER_LINE)
     ]
     return f"ssl crt-list {files.file('list', lines)}{'' if has_default else ' strict-sni'}"
 
 
-def fitting(name: str, certificates: Sequence[Certificate]) -> list[Certificate]:
-    """Return those of ``certificates`` that are valid for ``name``: that name it, or else by a wildcard."""
-    for wanted in (name, f"*.{name.partition('.')[2]}"):
-        if found := [each for each in certificates if wanted in host_names(each.chain)]:
+def matching_certificates(name: str, certificates: Sequence[Certificate]) -> list[Certificate]:
+    """Return the certificates that are valid for ``name``: exact matches, or else wildcard matches."""
+    for pattern in (name, f"*.{name.partition('.')[2]}"):
+        if found := [each for each in certificates if pattern in host_names(each.chain)]:
             return found
     return []
 
@@ -73,6 +73,6 @@ def _options(listener: Listener, files: Files) -> str:
     if (clients := listener.client_certificates) is not None and clients.required:
         try:
             return f"{options} verify required ca-file {files.authorities(clients.authorities)}"
-        except quoting.Unfit:
+        except quoting.InvalidProxyValue:
             return _NO_HANDSHAKE
     return options

@@ -1,1 +1,1 @@
-"""Describe how requests from outside find Services, in one model that Ingress and Gateway API both fill."""
+"""The route model: how external requests reach Services. Ingress and Gateway API both translate into it."""

@@ -1,8 +1,8 @@
-"""Find what a proxy dials for a Service, and where it must never go. Pure.
+"""Resolve a Service to the addresses that a proxy connects to, and list the addresses that it must avoid. Pure.
 
-A backend is dialled by its Service's own address: the kernel of every node knows which pods are behind it and which of
-them are terminating, so that a pod that comes or goes changes nothing here. A Service without an address is dialled by
-its ready endpoints, an ExternalName by its name.
+The proxy normally connects to the cluster IP. Each node's kernel tracks the pods behind it, including terminating ones,
+so pod churn does not change the configuration. A headless Service is reached through its ready endpoints, and an
+ExternalName Service through its DNS name.
 """
 
 from __future__ import annotations
@@ -21,56 +21,64 @@ from orchestr8.master.controllers.routes.model import BackendTls, Listener, Rout
 from orchestr8.store.view import View
 
 _SECURE = ("https", "HTTPS", "kubernetes.io/wss")
-_CLEAR_HTTP2 = "kubernetes.io/h2c"
-_OF_NO_OTHER_HOST = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/127", "fe80::/10", "ff00::/8")
+_H2C = "kubernetes.io/h2c"
+_LOCAL_AND_SPECIAL_CIDRS = (
+    "0.0.0.0/8",
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "224.0.0.0/3",
+    "::/127",
+    "fe80::/10",
+    "ff00::/8",
+)
 
 
 def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
-    """Return all that a proxy with ``listeners`` is to know."""
+    """Return the complete routes for a proxy with ``listeners``."""
     challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
     own = set()
-    for text in _of_hosts(view):
-        with contextlib.suppress(ValueError):  # a name
+    for text in _cluster_hosts(view):
+        with contextlib.suppress(ValueError):  # a hostname
             own.add(str(parse_address(text)))
     return Routes(
         listeners=tuple(listeners),
         challenges=tuple(sorted(challenges.data.items())) if challenges is not None else (),
-        forbidden=(*_OF_NO_OTHER_HOST, *sorted(own)),
+        forbidden=(*_LOCAL_AND_SPECIAL_CIDRS, *sorted(own)),
     )
 
 
 def service_backend(view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False) -> RuleBackend:
-    """Return the backend for a Service's port, given by number or name. ``endpoints``: dial its pods themselves."""
+    """Return the backend for a Service port, by number or name. With ``endpoints``, connect directly to the pods."""
     service = view.get(Service, namespace, name)
     if service is None:
-        return RuleBackend(problem=f"there is no service {namespace}/{name}")
+        return RuleBackend(problem=f"service {namespace}/{name} does not exist")
     found = _port(service, port)
     if found is None:
         return RuleBackend(problem=f"service {namespace}/{name} has no port {port}")
-    tls = BackendTls() if found.app_protocol in _SECURE else None  # its pods' certificates are their own
-    http2, spec = found.app_protocol == _CLEAR_HTTP2, service.spec
+    tls = BackendTls() if found.app_protocol in _SECURE else None  # the pods' certificates are not verified
+    http2, spec = found.app_protocol == _H2C, service.spec
     if spec.type == "ExternalName":
         external = (spec.external_name or "").lower().removesuffix(".")
-        if refused := _refused(view, external):
-            return RuleBackend(problem=f"service {namespace}/{name} {refused}")
+        if rejection := _check_external_name(view, external):
+            return RuleBackend(problem=f"service {namespace}/{name} {rejection}")
         return RuleBackend(external=(external, found.port), http2=http2, tls=tls and BackendTls(server_name=external))
     if spec.cluster_ip and spec.cluster_ip != "None" and not endpoints:
         return RuleBackend(addresses=((spec.cluster_ip, found.port),), http2=http2, tls=tls)
     addresses = _ready_endpoints(view, service, found)
-    problem = "" if addresses else f"service {namespace}/{name} has no address and no ready endpoint"
+    problem = "" if addresses else f"service {namespace}/{name} has no cluster IP and no ready endpoints"
     return RuleBackend(addresses=addresses, http2=http2, tls=tls, problem=problem)
 
 
-def _refused(view: View, name: str) -> str:
-    """Return why the proxy, which is on its node's own network, must not go where an ExternalName leads, or ""."""
+def _check_external_name(view: View, name: str) -> str:
+    """Return why an ExternalName target is forbidden, or "". This matters because the proxy is on the host network."""
     allowed = [each.lower() for each in settings.cluster_settings(view).spec.ingress.external_names]
     if not any(_matches(each, name) for each in allowed):
-        return f"leads to {name}, which spec.ingress.externalNames of the ClusterSettings does not allow"
-    labels, hosts = name.split("."), _of_hosts(view)
-    # A wildcard for the company's domain also matches the names that the hosts have in it.
+        return f"points to {name}, which is not allowed by spec.ingress.externalNames in ClusterSettings"
+    labels, hosts = name.split("."), _cluster_hosts(view)
+    # A wildcard for a company's domain would also match the cluster hosts' names in that domain.
     is_host = name in hosts or (labels[0] in hosts and name not in allowed)
     if is_host or "localhost" in (labels[0], labels[-1]) or _is_local(name):
-        return f"leads to {name}, which is a host of the cluster itself"
+        return f"points to {name}, which is one of the cluster's own hosts"
     return ""
 
 
@@ -82,12 +90,12 @@ def _is_local(text: str) -> bool:
     try:
         address = parse_address(text)
     except ValueError:
-        return text.rpartition(".")[2].isdecimal()  # resolvers take 127.1 for an address
+        return text.rpartition(".")[2].isdecimal()  # resolvers treat 127.1 as an IP address
     return not is_of_one_host(getattr(address, "ipv4_mapped", None) or address)
 
 
-def _of_hosts(view: View) -> set[str]:
-    """Return the names and addresses of nodes, and the addresses of masters and of their Service."""
+def _cluster_hosts(view: View) -> set[str]:
+    """Return the names and addresses of the nodes, and the addresses of the masters and the API Service."""
     nodes, api, service = view.list(Node), view.get(EndpointSlice, *API_SERVICE), view.get(Service, *API_SERVICE)
     return {
         *(node.metadata.name for node in nodes),
@@ -97,12 +105,13 @@ def _of_hosts(view: View) -> set[str]:
     }
 
 
-def _port(service: Service, wanted: int | str) -> ServicePort | None:
+def _port(service: Service, requested: int | str) -> ServicePort | None:
     for port in service.spec.ports:
-        if wanted and wanted in (port.name, port.port):
+        if requested and requested in (port.name, port.port):
             return port
-    if service.spec.type == "ExternalName" and isinstance(wanted, int):  # it need not list its ports
-        return ServicePort(port=wanted)
+    # an ExternalName Service need not list its ports
+    if service.spec.type == "ExternalName" and isinstance(requested, int):
+        return ServicePort(port=requested)
     return None
 
 

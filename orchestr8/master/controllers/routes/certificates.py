@@ -1,6 +1,6 @@
-"""Read the certificates that users bring for proxies. Pure.
+"""Read user-supplied certificates for the proxies. Pure.
 
-A proxy refuses its whole configuration for one that it cannot read, so each is checked and written anew before.
+One unreadable certificate makes a proxy reject its whole configuration, so each is validated and re-encoded first.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _CHAIN, _KEY = "tls.crt", "tls.key"
 
 
 def read_certificate(view: View, namespace: str, name: str) -> Certificate | str:
-    """Return the certificate of a Secret, or what is wrong with it."""
+    """Return the certificate in a Secret, or an error message."""
     secret = view.get(Secret, namespace, name)
     if secret is None:
         return "does not exist"
@@ -23,7 +23,7 @@ def read_certificate(view: View, namespace: str, name: str) -> Certificate | str
 
 
 def authorities_problem(pem: str) -> str:
-    """Return what is wrong with certificates that are to be trusted, or ""."""
+    """Return an error message for an invalid CA bundle, or ""."""
     if len(pem) > brought.AUTHORITIES_BYTES_MAX:
-        return f"holds more than {brought.AUTHORITIES_BYTES_MAX} bytes: leave only the authorities that are needed"
-    return "" if brought.authorities(pem) else "holds no certificate that can be read"
+        return f"is larger than {brought.AUTHORITIES_BYTES_MAX} bytes: keep only the CA certificates that are needed"
+    return "" if brought.authorities(pem) else "contains no readable certificate"

@@ -1,10 +1,10 @@
-"""Define the routes that a proxy serves: listeners, hosts, matches, filters and backends.
+"""The routes that a proxy serves: listeners, hosts, matches, filters and backends.
 
-A request finds its way in three steps. Of the listeners on its port, the one with the most specific host has it, and no
-other. Of that listener's virtual hosts that cover it, the most specific one is tried first. Within a virtual host the
-matches are tried in the order of ``order.py``. What nothing matches is answered with 404.
+A request is routed in three steps. First, the listener on its port with the most specific host is selected; no other
+listener is considered. Second, that listener's matching virtual hosts are tried, most specific first. Third, within a
+virtual host the matches are tried in the order defined in ``order.py``. Unmatched requests get a 404 response.
 
-Texts are as users wrote them, neither checked nor quoted: ``proxy/quoting.py`` does both.
+Strings are raw user input. ``proxy/quoting.py`` validates and quotes them.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostPattern(_Part, frozen=True):
-    """Names hosts in lower case: "" all, ``a.example.com`` one, ``*.example.com`` those below.
+    """A lowercase host pattern: "" for any host, ``a.example.com`` for one, or ``*.example.com`` for subdomains.
 
-    ``one_label``: the star stands for exactly one label, as in an Ingress; else for one or more, as in Gateway API.
+    With ``one_label`` the wildcard matches exactly one label, as in Ingress. Otherwise it matches one or more, as in
+    Gateway API.
     """
 
     name: str = ""
@@ -31,7 +32,7 @@ class HostPattern(_Part, frozen=True):
 
 
 class Certificate(_Part, frozen=True, kw_only=True):
-    """Holds a chain and its key in PEM, from the Secret ``secret`` (namespace/name)."""
+    """A PEM certificate chain and its key, from the Secret ``secret`` (namespace/name)."""
 
     secret: str
     chain: str
@@ -39,7 +40,7 @@ class Certificate(_Part, frozen=True, kw_only=True):
 
 
 class ValueMatch(_Part, frozen=True, kw_only=True):
-    """Asks for a header or query parameter. ``regex``: ``value`` is an expression for the whole value."""
+    """A header or query parameter match. With ``regex``, ``value`` is a pattern for the whole value."""
 
     name: str
     value: str
@@ -47,7 +48,7 @@ class ValueMatch(_Part, frozen=True, kw_only=True):
 
 
 class Match(_Part, frozen=True, kw_only=True):
-    """Asks for all of its conditions. A ``Prefix`` ends at a slash, a ``Regex`` describes the whole path."""
+    """Conditions that must all hold. A ``Prefix`` matches whole segments, and a ``Regex`` the whole path."""
 
     path: str = "/"
     path_type: Literal["Exact", "Prefix", "Regex"] = "Prefix"
@@ -57,7 +58,7 @@ class Match(_Part, frozen=True, kw_only=True):
 
 
 class HeaderChanges(_Part, frozen=True, kw_only=True):
-    """Sets, adds and removes headers."""
+    """Headers to set, add and remove."""
 
     set: Pairs = ()
     add: Pairs = ()
@@ -65,16 +66,16 @@ class HeaderChanges(_Part, frozen=True, kw_only=True):
 
 
 class PathChange(_Part, frozen=True, kw_only=True):
-    """Replaces the ``Full`` path, or the ``Prefix`` that matched; with ``Regex``, $1 to $9 are the match's groups."""
+    """A replacement for the ``Full`` path or the matched ``Prefix``. With ``Regex``, $1 to $9 are capture groups."""
 
     kind: Literal["Full", "Prefix", "Regex"]
     value: str
 
 
 class Redirect(_Part, frozen=True, kw_only=True):
-    """Answers with a redirect; what is not set is as in the request.
+    """A redirect response. Unset fields are taken from the request.
 
-    Without ``port`` it names the well-known one of ``scheme``, and without both the listener's public port.
+    ``port`` defaults to the well-known port of ``scheme`` or, without a scheme, to the listener's public port.
     """
 
     status: int = 302
@@ -85,7 +86,7 @@ class Redirect(_Part, frozen=True, kw_only=True):
 
 
 class Cors(_Part, frozen=True, kw_only=True):
-    """Answers preflights and marks answers. An origin is ``*`` or like ``https://*.example.com``; ``*`` allows all."""
+    """CORS settings. An origin is ``*`` or a pattern such as ``https://*.example.com``. ``*`` allows any value."""
 
     origins: tuple[str, ...] = ()
     methods: tuple[str, ...] = ()
@@ -96,16 +97,16 @@ class Cors(_Part, frozen=True, kw_only=True):
 
 
 class BasicAuth(_Part, frozen=True, kw_only=True):
-    """Asks for a password. ``users``: name and hash as crypt(3) knows it."""
+    """HTTP basic authentication. ``users``: pairs of name and crypt(3) password hash."""
 
     realm: str
     users: Pairs
 
 
 class AccessRules(_Part, frozen=True, kw_only=True):
-    """Says who may ask, and how much. ``allowed`` and ``denied`` are networks; no ``allowed``: all.
+    """Access control and limits. ``allowed`` and ``denied`` are CIDRs; an empty ``allowed`` allows all clients.
 
-    ``requests_per_second`` counts for each client address on each node, together for rules of one ``counter``.
+    ``requests_per_second`` applies per client address and node, and is shared by rules with the same ``counter``.
     """
 
     allowed: tuple[str, ...] = ()
@@ -117,7 +118,7 @@ class AccessRules(_Part, frozen=True, kw_only=True):
 
 
 class SessionCookie(_Part, frozen=True, kw_only=True):
-    """Keeps a client with one address of the backends by a cookie, which without an age ends with the browser."""
+    """Cookie-based session affinity to one backend address. Without a max age it is a session cookie."""
 
     cookie: str
     max_age_seconds: int | None = None
@@ -125,9 +126,9 @@ class SessionCookie(_Part, frozen=True, kw_only=True):
 
 
 class Timeouts(_Part, frozen=True, kw_only=True):
-    """Bounds the wait for a connection, and a backend's silence (504). None: the proxy's own; 0: no bound.
+    """Timeouts for connecting and for backend inactivity (504). None is the proxy's default, and 0 is no timeout.
 
-    Nothing of an exchange is passed on after ``total_seconds``.
+    No more of a request or response is forwarded after ``total_seconds``.
     """
 
     connect_seconds: float | None = None
@@ -136,9 +137,10 @@ class Timeouts(_Part, frozen=True, kw_only=True):
 
 
 class BackendTls(_Part, frozen=True, kw_only=True):
-    """Speaks TLS to a backend.
+    """TLS settings for connections to a backend.
 
-    ``authorities``: PEM by which its certificate is verified; "": those of the system; None: it is not verified.
+    ``authorities``: the PEM CA bundle that verifies its certificate, "" for the system CAs, or None to skip
+    verification.
     """
 
     server_name: str = ""
@@ -147,10 +149,11 @@ class BackendTls(_Part, frozen=True, kw_only=True):
 
 
 class RuleBackend(_Part, frozen=True, kw_only=True):
-    """Takes ``weight`` shares of a rule's requests, at ``addresses`` (IP address and port) or at ``external``.
+    """A backend that receives ``weight`` shares of a rule's requests.
 
-    ``external``: name and port outside the cluster, looked up by the proxy. With neither, its share is answered with
-    ``status``. ``problem`` says why, for the route's owner. ``http2``: h2c, or h2 with ``tls``.
+    ``addresses``: IP addresses and ports. ``external``: a name and port outside the cluster, which the proxy resolves.
+    With neither, the proxy responds with ``status``, and ``problem`` explains why to the route's owner. ``http2``: use
+    h2c, or h2 with ``tls``.
     """
 
     addresses: tuple[tuple[str, int], ...] = ()
@@ -165,9 +168,10 @@ class RuleBackend(_Part, frozen=True, kw_only=True):
 
 
 class Rule(_Part, frozen=True, kw_only=True):
-    """Serves what any of its matches asks for: by ``redirect``, by its backends, or without any weight with 500.
+    """A rule that handles requests selected by any of its matches, with a ``redirect`` or its backends.
 
-    ``grpc``: the proxy's own failures are answered as gRPC's UNAVAILABLE. ``namespace``: whose it is.
+    If no backend has any weight, the response is 500. ``grpc``: report the proxy's own failures as gRPC UNAVAILABLE.
+    ``namespace``: the owning namespace.
     """
 
     matches: tuple[Match, ...] = (Match(),)
@@ -186,10 +190,10 @@ class Rule(_Part, frozen=True, kw_only=True):
 
 
 class VirtualHost(_Part, frozen=True, kw_only=True):
-    """Holds the rules for a host, those of the oldest route first.
+    """The rules for a host, with those of the oldest route first.
 
-    ``default`` serves what no match asks for. ``since``: when the oldest route was created, in RFC 3339. On a listener
-    for TLS only the backends of the first rule count.
+    ``default`` handles unmatched requests. ``since``: the creation time of the oldest route, in RFC 3339. A TLS
+    listener uses only the backends of the first rule.
     """
 
     host: HostPattern = HostPattern()
@@ -199,18 +203,18 @@ class VirtualHost(_Part, frozen=True, kw_only=True):
 
 
 class ClientCertificates(_Part, frozen=True, kw_only=True):
-    """Asks clients for a certificate of ``authorities`` (PEM). Not ``required``: one without a valid one passes too."""
+    """Client certificate validation against ``authorities`` (PEM). If not ``required``, any client is accepted."""
 
     authorities: str
     required: bool = True
 
 
 class Listener(_Part, frozen=True, kw_only=True):
-    """Accepts connections for ``host`` on ``port``, which clients know as ``public_port`` if that is another.
+    """A listener for ``host`` on ``port``. ``public_port`` is the port that clients use, if it differs.
 
-    HTTPS and TLS may share a port. TLS without certificates is passed through, with them it ends here.
-    ``misdirected``: a request that came by the server name of another listener is answered with 421.
-    ``namespace``: whose it is.
+    HTTPS and TLS listeners can share a port. A TLS listener terminates TLS if it has certificates, and passes it
+    through otherwise. ``misdirected``: respond with 421 to requests whose SNI selected another listener. ``namespace``:
+    the owning namespace.
     """
 
     port: int
@@ -225,10 +229,10 @@ class Listener(_Part, frozen=True, kw_only=True):
 
 
 class Routes(_Part, frozen=True, kw_only=True):
-    """Holds all that one proxy serves.
+    """Everything that one proxy serves.
 
-    ``challenges``: token and answer of ACME, given on every port for HTTP before any rule. ``forbidden``: networks
-    that no external name may lead to.
+    ``challenges``: ACME tokens and their responses, served on every HTTP port before any rule. ``forbidden``: CIDRs
+    that external names must not resolve to.
     """
 
     listeners: tuple[Listener, ...] = ()

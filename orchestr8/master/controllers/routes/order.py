@@ -1,7 +1,7 @@
-"""Work out, for every host on a port, which listener has it and in which order matches are tried. Pure.
+"""Determine which listener serves each host on a port, and the order in which matches are tried. Pure.
 
-An exact path comes first, then expressions, then the longest prefix; at a tie the match with a method, with most
-headers, with most query parameters, and then the one that was given first.
+Exact paths come first, then regular expressions, then the longest prefix. Ties go to the match with a method, then the
+most headers, then the most query parameters, then the first one listed.
 
 Source: Gateway API, "HTTPRouteRule"; Kubernetes, "Ingress".
 """
@@ -20,7 +20,7 @@ _EVERYTHING = Match()
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what serves the names of ``host`` that no more specific site has: the first of ``steps`` that matches."""
+    """The routing for names under ``host`` that no more specific site serves. The first match in ``steps`` wins."""
 
     host: HostPattern
     listener: Listener
@@ -28,7 +28,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def covering(host: HostPattern) -> Iterator[HostPattern]:
-    """Yield ``host`` and all that cover it, the most specific first."""
+    """Yield ``host`` and every pattern that covers it, most specific first."""
     yield host
     if not host.name:
         return
@@ -43,7 +43,7 @@ def covering(host: HostPattern) -> Iterator[HostPattern]:
 
 
 def by_host(listeners: Iterable[Listener]) -> dict[HostPattern, Listener]:
-    """Return the listeners of one port by their hosts; of two for one host the first."""
+    """Return the listeners of one port by host. If two have the same host, the first wins."""
     found: dict[HostPattern, Listener] = {}
     for listener in listeners:
         found.setdefault(listener.host, listener)
@@ -55,7 +55,7 @@ def listener_for(host: HostPattern, listeners: dict[HostPattern, Listener]) -> L
 
 
 def sites(listeners: dict[HostPattern, Listener]) -> list[Site]:
-    """Return a site for each host that the listeners of one port or their virtual hosts name."""
+    """Return a site for each host of the port's listeners and their virtual hosts."""
     virtual: dict[tuple[HostPattern, HostPattern], list[VirtualHost]] = defaultdict(list)
     for listener in listeners.values():
         for each in listener.virtual_hosts:

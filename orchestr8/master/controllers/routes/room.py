@@ -1,7 +1,7 @@
-"""Share the room in a proxy's configuration among namespaces, when not all fits. Pure.
+"""Divide the proxy configuration's size limit fairly among namespaces when the routes do not all fit. Pure.
 
-What is left out is all that one namespace has for one host, so that no path loses the rule that guards it. The
-namespace that takes most loses first, and its newest host first: one that stays below an equal share loses nothing.
+A namespace's rules for one host are omitted together, so no path loses the rule that protects it. The largest namespace
+loses hosts first, newest first. A namespace that stays below an equal share loses nothing.
 """
 
 from __future__ import annotations
@@ -17,80 +17,82 @@ from msgspec.structs import replace
 
 from orchestr8.master.controllers.routes.model import Listener, VirtualHost
 
-_MARGIN = 0.005  # of the room, since sizes are estimated; it grows with each try that does not fit
-_LAST = "~"  # sorts behind every time
+_MARGIN = 0.005  # fraction of the limit, because sizes are estimates; it grows after each failed attempt
+_LAST = "~"  # sorts after every timestamp
 
 
-class Holding(NamedTuple):
-    """Names what a namespace has for a host. A listener's further certificate counts alone, by its Secret's name."""
+class ConfigEntry(NamedTuple):
+    """A namespace's configuration for one host, or one additional listener certificate, named by its Secret."""
 
     namespace: str
     name: str
 
 
-def overflow(listeners: Sequence[Listener], fill: Callable[[tuple[Listener, ...]], float]) -> frozenset[Holding]:
-    """Return what must be left out. ``fill`` gives the part of the room that listeners take: 1 is all of it."""
+def overflow(listeners: Sequence[Listener], fill: Callable[[tuple[Listener, ...]], float]) -> frozenset[ConfigEntry]:
+    """Return the entries to omit. ``fill`` returns the fraction of the size limit that the given listeners use."""
     if (filled := fill(tuple(listeners))) <= 1:
         return frozenset()
-    left_out: set[Holding] = set()
-    kept, margin = _in_order(listeners), _MARGIN
+    left_out: set[ConfigEntry] = set()
+    kept, margin = _rank_entries(listeners), _MARGIN
     while filled > 1 and kept:
         sizes = list(accumulate(size_bytes for _, size_bytes in kept))
         count = sum(each < sizes[-1] * (1 - margin) / filled for each in sizes)
-        left_out.update(holding for holding, _ in kept[count:])
+        left_out.update(entry for entry, _ in kept[count:])
         kept, margin = kept[:count], 3 * margin
         filled = fill(without(listeners, left_out))
     return frozenset(left_out)
 
 
-def without(listeners: Iterable[Listener], left_out: Collection[Holding]) -> tuple[Listener, ...]:
-    """Return the listeners without what is ``left_out``; their ports stay open."""
+def without(listeners: Iterable[Listener], left_out: Collection[ConfigEntry]) -> tuple[Listener, ...]:
+    """Return the listeners without the entries in ``left_out``. Their ports stay open."""
     kept, closed = [], {}
     for listener in listeners:
-        if Holding(listener.namespace, listener.host.name) in left_out:
+        if ConfigEntry(listener.namespace, listener.host.name) in left_out:
             closed[listener.port] = Listener(port=listener.port, protocol=listener.protocol)
             continue
-        first, further = listener.certificates[:1], listener.certificates[1:]
-        further = tuple(each for each in further if Holding(listener.namespace, each.secret) not in left_out)
-        virtual_hosts = (_rest(each, left_out) for each in listener.virtual_hosts)
-        kept.append(replace(listener, certificates=first + further, virtual_hosts=tuple(filter(None, virtual_hosts))))
+        first, additional = listener.certificates[:1], listener.certificates[1:]
+        additional = tuple(each for each in additional if ConfigEntry(listener.namespace, each.secret) not in left_out)
+        virtual_hosts = (_remaining_virtual_host(each, left_out) for each in listener.virtual_hosts)
+        kept.append(
+            replace(listener, certificates=first + additional, virtual_hosts=tuple(filter(None, virtual_hosts)))
+        )
     return (*kept, *closed.values())
 
 
-def _rest(virtual: VirtualHost, left_out: Collection[Holding]) -> VirtualHost | None:
+def _remaining_virtual_host(virtual: VirtualHost, left_out: Collection[ConfigEntry]) -> VirtualHost | None:
     name, default = virtual.host.name, virtual.default
-    rules = tuple(rule for rule in virtual.rules if Holding(rule.namespace, name) not in left_out)
-    if default is not None and Holding(default.namespace, name) in left_out:
+    rules = tuple(rule for rule in virtual.rules if ConfigEntry(rule.namespace, name) not in left_out)
+    if default is not None and ConfigEntry(default.namespace, name) in left_out:
         default = None
     return replace(virtual, rules=rules, default=default) if rules or default else None
 
 
-def _in_order(listeners: Sequence[Listener]) -> list[tuple[Holding, int]]:
-    """Return each holding with its size, by what its namespace takes up to and with it."""
-    pieces: dict[str, dict[Holding, list[object]]] = defaultdict(lambda: defaultdict(list))
-    for _, holding, piece in sorted(_pieces(listeners), key=lambda each: each[0]):
-        if holding.namespace:
-            pieces[holding.namespace][holding].append(piece)
+def _rank_entries(listeners: Sequence[Listener]) -> list[tuple[ConfigEntry, int]]:
+    """Return each entry with its size, ordered by its namespace's cumulative size up to and including it."""
+    parts: dict[str, dict[ConfigEntry, list[object]]] = defaultdict(lambda: defaultdict(list))
+    for _, entry, part in sorted(_config_parts(listeners), key=lambda each: each[0]):
+        if entry.namespace:
+            parts[entry.namespace][entry].append(part)
     ranked = []
-    for holdings in pieces.values():
-        packer, counted, taken_bytes = zlib.compressobj(), set(), 0
-        for holding, own in holdings.items():
+    for entries in parts.values():
+        compressor, counted, taken_bytes = zlib.compressobj(), set(), 0
+        for entry, own in entries.items():
             new = [each for each in dict.fromkeys(own) if each not in counted]
             counted.update(new)
-            size_bytes = len(packer.compress(msgspec.msgpack.encode(new)) + packer.flush(zlib.Z_SYNC_FLUSH))
+            size_bytes = len(compressor.compress(msgspec.msgpack.encode(new)) + compressor.flush(zlib.Z_SYNC_FLUSH))
             taken_bytes += size_bytes
-            ranked.append((taken_bytes, holding, size_bytes))
-    return [(holding, size_bytes) for _, holding, size_bytes in sorted(ranked)]
+            ranked.append((taken_bytes, entry, size_bytes))
+    return [(entry, size_bytes) for _, entry, size_bytes in sorted(ranked)]
 
 
-def _pieces(listeners: Sequence[Listener]) -> Iterator[tuple[str, Holding, object]]:
-    """Yield all that takes room: since when, whose it is, and the thing. Listeners come before their rules."""
+def _config_parts(listeners: Sequence[Listener]) -> Iterator[tuple[str, ConfigEntry, object]]:
+    """Yield (creation time, entry, object) for everything that takes up space, listeners before their rules."""
     for listener in listeners:
         since = min((each.since for each in listener.virtual_hosts), default="")
-        for piece in (listener.host, listener.client_certificates, *listener.certificates[:1]):
-            yield since, Holding(listener.namespace, listener.host.name), piece
-        yield from ((_LAST, Holding(listener.namespace, each.secret), each) for each in listener.certificates[1:])
+        for part in (listener.host, listener.client_certificates, *listener.certificates[:1]):
+            yield since, ConfigEntry(listener.namespace, listener.host.name), part
+        yield from ((_LAST, ConfigEntry(listener.namespace, each.secret), each) for each in listener.certificates[1:])
     for virtual in (each for listener in listeners for each in listener.virtual_hosts):
         for rule in filter(None, (*virtual.rules, virtual.default)):
-            for part in (virtual.host, rule):
-                yield virtual.since, Holding(rule.namespace, virtual.host.name), part
+            for item in (virtual.host, rule):
+                yield virtual.since, ConfigEntry(rule.namespace, virtual.host.name), item

@@ -1,7 +1,7 @@
-"""Read what a pod asks of other pods: to be near them, apart from them, or spread evenly over domains. Pure.
+"""Parse a pod's affinity, anti-affinity and topology spread constraints. Pure.
 
-A domain is the set of nodes that share the value of a label (``topology_key``). Selectors are read once, with the
-values of the pod's own labels that matchLabelKeys and mismatchLabelKeys name.
+A domain is the set of nodes that share a value of the label ``topology_key``. Selectors are parsed once, and include
+the pod's own values for the labels in matchLabelKeys and mismatchLabelKeys.
 
 Source: Kubernetes, "Assigning pods to nodes" (inter-pod affinity), "Pod topology spread constraints".
 """
@@ -17,13 +17,13 @@ from orchestr8.api.pods.pod import Pod, PodAffinityTerm, TopologySpreadConstrain
 from orchestr8.api.selectors import NOTHING, Requirement, Selector, from_object
 
 Labels = Mapping[str, str]
-IndexLabel = tuple[str, str] | None  # a label that all pods that are meant have; None: there is no such label
+IndexLabel = tuple[str, str] | None  # a label that every matching pod has, or None if there is none
 
 
 class PodSelector(msgspec.Struct, frozen=True, cache_hash=True):
-    """Selects pods by their labels and namespaces.
+    """A selector on pod labels and namespaces.
 
-    ``include_terminating``: pods that are being deleted match, too.
+    ``include_terminating``: terminating pods also match.
     """
 
     namespaces: frozenset[str]
@@ -33,27 +33,27 @@ class PodSelector(msgspec.Struct, frozen=True, cache_hash=True):
 
     @property
     def index_label(self) -> IndexLabel:
-        """Return a label that every matching pod has, by which they are found without a look at all others."""
+        """Return a label that every matching pod has, so that they can be found without scanning all pods."""
         equal = (each for each in self.labels.requirements if each.operator == "In" and len(each.values) == 1)
         return next(((each.key, each.values[0]) for each in equal), None)
 
-    def matches(self, namespace: str, labels: Labels, of_namespace: Labels) -> bool:
-        """Return whether a pod with ``labels`` matches. ``of_namespace``: the labels of its namespace."""
-        for requirement in self.labels.requirements:  # first what most pods fail; this runs for many pairs of pods
+    def matches(self, namespace: str, labels: Labels, namespace_labels: Labels) -> bool:
+        """Return whether a pod with ``labels`` matches, given the labels of its namespace."""
+        for requirement in self.labels.requirements:  # hot path: check labels first, because most pods fail here
             if not requirement.matches(labels):
                 return False
         return not self.labels.nothing and (
-            namespace in self.namespaces or self.namespace_selector.matches(of_namespace)
+            namespace in self.namespaces or self.namespace_selector.matches(namespace_labels)
         )
 
 
-PodSelectors = tuple[PodSelector, ...]  # the pods that are meant by each of them
+PodSelectors = tuple[PodSelector, ...]  # selects the pods that match all of them
 
 
 class AffinityTerm(msgspec.Struct, frozen=True, cache_hash=True):
-    """Refers to the pods of one topology domain.
+    """A term that refers to the matching pods in one topology domain.
 
-    ``weight``: -100 (away) to 100 (near) for a preference; 0 for what must hold.
+    ``weight`` is -100 (avoid) to 100 (prefer) for a preferred term, and 0 for a required term.
     """
 
     selector: PodSelector
@@ -62,10 +62,10 @@ class AffinityTerm(msgspec.Struct, frozen=True, cache_hash=True):
 
 
 class TopologySpread(msgspec.Struct, frozen=True, cache_hash=True):
-    """Holds one topology spread constraint.
+    """One topology spread constraint.
 
-    ``is_required``: DoNotSchedule. ``honors_node_affinity``, ``honors_taints``: only nodes that the pod's node selector
-    and affinity allow, and whose taints it tolerates, make up domains.
+    ``is_required``: DoNotSchedule. With ``honors_node_affinity``, domains include only nodes that match the pod's node
+    selector and affinity. With ``honors_taints``, they include only nodes whose taints it tolerates.
     """
 
     selector: PodSelector
@@ -78,7 +78,7 @@ class TopologySpread(msgspec.Struct, frozen=True, cache_hash=True):
 
 
 class PodConstraints(msgspec.Struct, frozen=True, cache_hash=True):
-    """Holds all that one pod asks of others."""
+    """All constraints that one pod has on other pods."""
 
     affinity: tuple[AffinityTerm, ...] = ()
     anti_affinity: tuple[AffinityTerm, ...] = ()
@@ -87,7 +87,7 @@ class PodConstraints(msgspec.Struct, frozen=True, cache_hash=True):
 
     @property
     def lasting_terms(self) -> tuple[AffinityTerm, ...]:
-        """Return the terms that go on to hold against later pods once this one runs."""
+        """Return the terms that also affect pods scheduled after this one."""
         return (*self.anti_affinity, *self.preferred)
 
 
@@ -95,26 +95,35 @@ NO_CONSTRAINTS = PodConstraints()
 
 
 def pod_constraints(pod: Pod) -> PodConstraints:
-    """Read the pod's constraints; the many pods without any share ``NO_CONSTRAINTS`` itself."""
+    """Parse the pod's constraints. Pods without any share the ``NO_CONSTRAINTS`` instance."""
     affinity, constraints = pod.spec.affinity, pod.spec.topology_spread_constraints
-    near = affinity.pod_affinity if affinity is not None else None
-    apart = affinity.pod_anti_affinity if affinity is not None else None
-    if near is None and apart is None and not constraints:
+    pod_affinity = affinity.pod_affinity if affinity is not None else None
+    pod_anti_affinity = affinity.pod_anti_affinity if affinity is not None else None
+    if pod_affinity is None and pod_anti_affinity is None and not constraints:
         return NO_CONSTRAINTS
     preferred: list[AffinityTerm] = []
-    if near is not None:
-        preferred += (_weighted(pod, each, 1) for each in near.preferred_during_scheduling_ignored_during_execution)
-    if apart is not None:
-        preferred += (_weighted(pod, each, -1) for each in apart.preferred_during_scheduling_ignored_during_execution)
+    if pod_affinity is not None:
+        preferred += (
+            _weighted_term(pod, each, 1) for each in pod_affinity.preferred_during_scheduling_ignored_during_execution
+        )
+    if pod_anti_affinity is not None:
+        preferred += (
+            _weighted_term(pod, each, -1)
+            for each in pod_anti_affinity.preferred_during_scheduling_ignored_during_execution
+        )
     return PodConstraints(
-        tuple(_term(pod, each) for each in near.required_during_scheduling_ignored_during_execution) if near else (),
-        tuple(_term(pod, each) for each in apart.required_during_scheduling_ignored_during_execution) if apart else (),
+        tuple(_term(pod, each) for each in pod_affinity.required_during_scheduling_ignored_during_execution)
+        if pod_affinity
+        else (),
+        tuple(_term(pod, each) for each in pod_anti_affinity.required_during_scheduling_ignored_during_execution)
+        if pod_anti_affinity
+        else (),
         tuple(preferred),
-        tuple(_evenly(pod, each) for each in constraints),
+        tuple(_topology_spread(pod, each) for each in constraints),
     )
 
 
-def _weighted(pod: Pod, term: WeightedPodAffinityTerm, sign: int) -> AffinityTerm:
+def _weighted_term(pod: Pod, term: WeightedPodAffinityTerm, sign: int) -> AffinityTerm:
     return _term(pod, term.pod_affinity_term, sign * term.weight)
 
 
@@ -128,7 +137,7 @@ def _term(pod: Pod, term: PodAffinityTerm, weight: int = 0) -> AffinityTerm:
     return AffinityTerm(peers, term.topology_key, weight)
 
 
-def _evenly(pod: Pod, constraint: TopologySpreadConstraint) -> TopologySpread:
+def _topology_spread(pod: Pod, constraint: TopologySpreadConstraint) -> TopologySpread:
     selector = _selector(pod, constraint.label_selector, constraint.match_label_keys, ())
     return TopologySpread(
         PodSelector(frozenset((pod.metadata.namespace or "",)), selector, include_terminating=False),
@@ -144,8 +153,7 @@ def _evenly(pod: Pod, constraint: TopologySpreadConstraint) -> TopologySpread:
 def _selector(
     pod: Pod, selector: LabelSelector | None, same_keys: tuple[str, ...], other_keys: tuple[str, ...]
 ) -> Selector:
-    """Read a selector with the pod's own values of the named keys; keys that it has no label for are left out, as in
-    Kubernetes."""
+    """Parse a selector and add the pod's own values for the keys. As in Kubernetes, keys that it lacks are ignored."""
     parsed, labels = from_object(selector), pod.metadata.labels
     same = (Requirement(key, "In", (labels[key],)) for key in same_keys if key in labels)
     other = (Requirement(key, "NotIn", (labels[key],)) for key in other_keys if key in labels)

@@ -1,7 +1,7 @@
-"""Evaluate for one search what other pods mean for a pod or a whole family: which nodes they allow, which they favour.
+"""Evaluate inter-pod affinity and topology spread for one search: which nodes pass, and how they score.
 
-An evaluator is made from the counts of ``AffinityIndex``; ``add`` tells it which pods were placed or removed
-afterwards. Nodes with the same ``domains`` share one answer.
+An evaluator starts from the counts in ``AffinityIndex``. ``add`` updates it with pods placed or removed later. Nodes
+with the same ``domains`` have the same result.
 """
 
 from __future__ import annotations
@@ -30,27 +30,27 @@ from orchestr8.master.scheduler.info import NodeInfo, NodeRequirements, PodInfo
 from orchestr8.master.scheduler.scores import MAX_RATING, zone_rating
 
 PREFERRED_WEIGHT = 2
-TOPOLOGY_SPREAD_WEIGHT = 4  # like the spread over zones, whose place it takes
-_BY_NEEDS = (NodeSelectorFilter(), NodeAffinityFilter())
-_BY_TAINTS = (NodeReadyFilter(), NodeUnschedulableFilter(), TaintTolerationFilter())
+TOPOLOGY_SPREAD_WEIGHT = 4  # the same as the default zone spread, which it replaces
+_NODE_AFFINITY_FILTERS = (NodeSelectorFilter(), NodeAffinityFilter())
+_TAINT_FILTERS = (NodeReadyFilter(), NodeUnschedulableFilter(), TaintTolerationFilter())
 
 
 class PlacedPods:
-    """Finds the pods that a round has placed, by their labels and by their terms."""
+    """The pods placed in this round, indexed by label and by affinity term."""
 
     def __init__(self) -> None:
-        self._marked: dict[IndexLabel | AffinityTerm, list[tuple[PodInfo, NodeInfo]]] = {}
+        self._by_key: dict[IndexLabel | AffinityTerm, list[tuple[PodInfo, NodeInfo]]] = {}
 
     def add(self, pod: PodInfo, node: NodeInfo) -> None:
         for label in (None, *pod.labels.items(), *pod.constraints.lasting_terms):
-            self._marked.setdefault(label, []).append((pod, node))
+            self._by_key.setdefault(label, []).append((pod, node))
 
     def matching(self, label: IndexLabel | AffinityTerm) -> Sequence[tuple[PodInfo, NodeInfo]]:
-        return self._marked.get(label, ())
+        return self._by_key.get(label, ())
 
 
 class AffinityEvaluator:
-    """Combines the affinity filters and the preferences that hold for one pod."""
+    """The affinity filters and preferences that apply to one pod."""
 
     retry_events = (
         ClusterEvent.POD_AFFINITY | ClusterEvent.POD_REMOVED | ClusterEvent.NODE_LABELS | ClusterEvent.NODE_TAINTS
@@ -75,40 +75,51 @@ class AffinityEvaluator:
             self._rules.append(
                 PodAffinityFilter(
                     own.affinity,
-                    tuple(self._of(selectors, key) for key in keys),
+                    tuple(self._count_matching(selectors, key) for key in keys),
                     first=constraints.matches_own_affinity,
                 )
             )
         if own.anti_affinity:
             self._rules.append(
-                PodAntiAffinityFilter(own.anti_affinity, tuple(self._meant(term) for term in own.anti_affinity))
+                PodAntiAffinityFilter(
+                    own.anti_affinity, tuple(self._count_selected_by(term) for term in own.anti_affinity)
+                )
             )
-        against = tuple(term for term in constraints.terms_of_others if not term.weight)
-        if against:
-            self._rules.append(ExistingAntiAffinityFilter(against, tuple(self._asking(term) for term in against)))
+        existing_terms = tuple(term for term in constraints.terms_of_others if not term.weight)
+        if existing_terms:
+            self._rules.append(
+                ExistingAntiAffinityFilter(
+                    existing_terms, tuple(self._count_pods_with_term(term) for term in existing_terms)
+                )
+            )
         parts = tuple(zip(own.topology_spread, constraints.matches_own_spread, strict=True))
-        must = [(each, counted) for each, counted in parts if each.is_required]
-        if must:
-            all_counts = self._domains([each for each, _ in must])
+        required = [(each, counted) for each, counted in parts if each.is_required]
+        if required:
+            all_counts = self._count_spread_domains([each for each, _ in required])
             self._rules.append(
                 TopologySpreadFilter(
                     (each, domain_counts, counted)
-                    for (each, counted), domain_counts in zip(must, all_counts, strict=True)
+                    for (each, counted), domain_counts in zip(required, all_counts, strict=True)
                 )
             )
-        self._preferred_spread = self._domains([each for each in own.topology_spread if not each.is_required])
-        self._preferences = [(term.weight, self._meant(term)) for term in own.preferred]
-        self._preferences += [(term.weight, self._asking(term)) for term in constraints.terms_of_others if term.weight]
+        self._preferred_spread = self._count_spread_domains(
+            [each for each in own.topology_spread if not each.is_required]
+        )
+        self._preferences = [(term.weight, self._count_selected_by(term)) for term in own.preferred]
+        self._preferences += [
+            (term.weight, self._count_pods_with_term(term)) for term in constraints.terms_of_others if term.weight
+        ]
         self._keys = tuple(dict.fromkeys(domain_counts.topology_key for domain_counts in self._all_counts))
 
     @property
     def has_preferences(self) -> bool:
-        """Return whether the pod has spread constraints or preferences itself, so that the default spread over zones
-        is off."""
+        """Return whether the pod has its own spread constraints or preferences, which disable the default zone
+        spread.
+        """
         return bool(self._constraints.topology_spread or self._constraints.preferred)
 
     def add_placed(self, placed: PlacedPods) -> None:
-        """Count all pods that were placed since the index was read."""
+        """Count the pods that were placed since the index was read."""
         for domain_counts in self._all_counts:
             for pod, node in placed.matching(domain_counts.index_key):
                 domain_counts.add(pod, node, 1)
@@ -118,7 +129,7 @@ class AffinityEvaluator:
             domain_counts.add(pod, node, sign)
 
     def domains(self, node: NodeInfo) -> tuple[str | None, ...]:
-        """Return the node's zone and its value of each topology key."""
+        """Return the node's zone and its value for each topology key."""
         return (node.zone, *(node.labels.get(key) for key in self._keys))
 
     def passes(self, node: NodeInfo) -> bool:
@@ -131,8 +142,7 @@ class AffinityEvaluator:
         return tuple(rule.inspect(node) for rule in self._rules)
 
     def rate(self, nodes: Sequence[NodeInfo]) -> list[int]:
-        """Return the weighted ratings, in the units of scores.py, of nodes that pass; they are compared with one
-        another."""
+        """Return the weighted scores of feasible nodes, normalized across them, in the units of scores.py."""
         ratings = [0] * len(nodes)
         if self._preferences:
             sums = ratings
@@ -150,9 +160,9 @@ class AffinityEvaluator:
                     ratings[index] += TOPOLOGY_SPREAD_WEIGHT * zone_rating(count, fewest) // len(self._preferred_spread)
         return ratings
 
-    def _of(self, selectors: PodSelectors, key: str, among: frozenset[str] | None = None) -> DomainCounts:
+    def _count_matching(self, selectors: PodSelectors, key: str, among: frozenset[str] | None = None) -> DomainCounts:
         index = self._index
-        return self._kept(
+        return self._track(
             DomainCounts(
                 key,
                 selectors[0].index_label,
@@ -163,36 +173,38 @@ class AffinityEvaluator:
             )
         )
 
-    def _meant(self, term: AffinityTerm) -> DomainCounts:
-        return self._of((term.selector,), term.topology_key)
+    def _count_selected_by(self, term: AffinityTerm) -> DomainCounts:
+        return self._count_matching((term.selector,), term.topology_key)
 
-    def _asking(self, term: AffinityTerm) -> DomainCounts:
+    def _count_pods_with_term(self, term: AffinityTerm) -> DomainCounts:
         counts = self._index.pods_with_term(term)
-        return self._kept(
+        return self._track(
             DomainCounts(
                 term.topology_key, term, lambda pod: term in pod.constraints.lasting_terms, counts, self._nodes
             )
         )
 
-    def _kept(self, domain_counts: DomainCounts) -> DomainCounts:
+    def _track(self, domain_counts: DomainCounts) -> DomainCounts:
         self._all_counts.append(domain_counts)
         return domain_counts
 
-    def _domains(self, constraints: Sequence[TopologySpread]) -> list[DomainCounts]:
-        """Count pods per domain, where only nodes with the labels of all these constraints make up domains."""
+    def _count_spread_domains(self, constraints: Sequence[TopologySpread]) -> list[DomainCounts]:
+        """Count pods per domain. Only nodes that have the topology keys of all these constraints belong to a domain."""
         keys = {each.topology_key for each in constraints}
         labelled = [node for node in self._nodes.values() if keys <= node.labels.keys()] if constraints else []
         return [
-            self._of(
-                (each.selector,), each.topology_key, frozenset(node.name for node in self._counting(each, labelled))
+            self._count_matching(
+                (each.selector,),
+                each.topology_key,
+                frozenset(node.name for node in self._eligible_nodes(each, labelled)),
             )
             for each in constraints
         ]
 
-    def _counting(self, constraint: TopologySpread, nodes: Iterable[NodeInfo]) -> Iterable[NodeInfo]:
+    def _eligible_nodes(self, constraint: TopologySpread, nodes: Iterable[NodeInfo]) -> Iterable[NodeInfo]:
         possible = (
-            *(_BY_NEEDS if constraint.honors_node_affinity else ()),
-            *(_BY_TAINTS if constraint.honors_taints else ()),
+            *(_NODE_AFFINITY_FILTERS if constraint.honors_node_affinity else ()),
+            *(_TAINT_FILTERS if constraint.honors_taints else ()),
         )
         requirements = self._requirements
         filters = [each for each in possible if each.relevant(requirements)]

@@ -1,6 +1,6 @@
-"""Decide whether a pod can go to a node as far as other pods matter.
+"""Filters for inter-pod affinity, anti-affinity and topology spread.
 
-Each filter looks at counts by domain, never at single pods. The messages are worded like kube-scheduler's.
+Each filter uses per-domain counts, never individual pods. The messages follow kube-scheduler's.
 
 Source: Kubernetes, "Assigning pods to nodes", "Pod topology spread constraints".
 """
@@ -16,10 +16,10 @@ from orchestr8.master.scheduler.info import NodeInfo, PodInfo
 
 
 class DomainCounts:
-    """Counts the pods that ``meets`` accepts in each domain of ``topology_key``; a node without that label is in none.
+    """The number of pods that ``meets`` accepts in each domain of ``topology_key``.
 
-    ``index_key``: a label that all these pods have, or a term that they share. ``among``: only pods on these nodes
-    count, and every domain of these nodes exists even when it is empty.
+    A node without that label is in no domain. ``index_key``: a label or term that all these pods share. ``among``:
+    count only pods on these nodes, and include all their domains even if empty.
     """
 
     def __init__(
@@ -70,16 +70,16 @@ class DomainCounts:
 
 
 class AffinityFilter(Protocol):
-    """Decides about a node by the pods in its topology domains."""
+    """A filter on the pods in a node's topology domains."""
 
     def passes(self, node: NodeInfo) -> bool: ...
     def inspect(self, node: NodeInfo) -> FilterResult: ...
 
 
 class PodAffinityFilter:
-    """Requires for every affinity term a pod in the node's domain that all terms match.
+    """Filter that requires, in the node's domain of each affinity term, a pod that matches all the terms.
 
-    Where no such pod exists in the whole cluster, a pod that matches its own terms may be the first.
+    If the cluster has no such pod, a pod that matches its own terms can be the first.
     """
 
     def __init__(self, terms: tuple[AffinityTerm, ...], all_counts: tuple[DomainCounts, ...], *, first: bool) -> None:
@@ -95,17 +95,17 @@ class PodAffinityFilter:
         return not any(any(counts.counts.values()) for counts in self._all_counts)
 
     def inspect(self, node: NodeInfo) -> FilterResult:
-        column = f"near {_named(self._terms)}"
+        column = f"near {_describe_selectors(self._terms)}"
         if self.passes(node):
             return FilterResult(column, True)
         missing = " and ".join(counts.describe_domain(node) for counts in self._all_counts if not counts.at(node))
         detail = missing if missing.startswith("no label") else f"none in {missing}"
-        remedy = f"a pod with {_named(self._terms)} were near {node.name} ({missing})"
+        remedy = f"a pod with {_describe_selectors(self._terms)} ran in the topology domain of {node.name} ({missing})"
         return FilterResult(column, False, detail, "node(s) didn't match pod affinity rules", remedy)
 
 
 class PodAntiAffinityFilter:
-    """Requires that no pod in the node's domains matches one of the anti-affinity terms."""
+    """Filter that requires that no pod in the node's domains matches an anti-affinity term."""
 
     def __init__(self, terms: tuple[AffinityTerm, ...], all_counts: tuple[DomainCounts, ...]) -> None:
         self._terms = terms
@@ -118,31 +118,33 @@ class PodAntiAffinityFilter:
         return True
 
     def inspect(self, node: NodeInfo) -> FilterResult:
-        column = f"apart from {_named(self._terms)}"
+        column = f"apart from {_describe_selectors(self._terms)}"
         if self.passes(node):
             return FilterResult(column, True)
-        crowded = _crowded(self._all_counts, node)
-        remedy = f"the pods with {_named(self._terms)} left {crowded}"
-        return FilterResult(column, False, f"some in {crowded}", "node(s) didn't match pod anti-affinity rules", remedy)
+        occupied = _occupied_domains(self._all_counts, node)
+        remedy = f"no pod with {_describe_selectors(self._terms)} ran in {occupied}"
+        return FilterResult(
+            column, False, f"some in {occupied}", "node(s) didn't match pod anti-affinity rules", remedy
+        )
 
 
 class ExistingAntiAffinityFilter(PodAntiAffinityFilter):
-    """Requires that no pod that runs in the node's domains has an anti-affinity term against this one."""
+    """Filter that requires that no pod in the node's domains has an anti-affinity term that matches this pod."""
 
     def inspect(self, node: NodeInfo) -> FilterResult:
         if self.passes(node):
             return FilterResult("welcome", True)
-        crowded = _crowded(self._all_counts, node)
-        remedy = f"the pods that keep this one away left {crowded}"
+        occupied = _occupied_domains(self._all_counts, node)
+        remedy = f"no pod with anti-affinity to this pod ran in {occupied}"
         summary = "node(s) didn't satisfy existing pods anti-affinity rules"
-        return FilterResult("welcome", False, f"kept away from {crowded}", summary, remedy)
+        return FilterResult("welcome", False, f"anti-affinity in {occupied}", summary, remedy)
 
 
 class TopologySpreadFilter:
-    """Requires that with the pod no domain is ahead of the one with the fewest pods by more than maxSkew."""
+    """Filter that requires that placing the pod keeps the skew between domains within maxSkew."""
 
     def __init__(self, parts: Iterable[tuple[TopologySpread, DomainCounts, bool]]) -> None:
-        """Take for each constraint the pods it counts, and whether the pod is one of them."""
+        """``parts`` holds each constraint, its pod counts, and whether the pod matches the constraint's selector."""
         self._parts = tuple(parts)
 
     def passes(self, node: NodeInfo) -> bool:
@@ -155,15 +157,15 @@ class TopologySpreadFilter:
         missing = [counts for _, counts, _ in violated if counts.topology_key not in node.labels]
         summary = "node(s) didn't match pod topology spread constraints"
         if missing:
-            labels = " and ".join(f"a label {counts.topology_key}" for counts in missing)
+            labels = " and ".join(f"the label {counts.topology_key}" for counts in missing)
             detail, summary = missing[0].describe_domain(node), f"{summary} (missing required label)"
             return FilterResult("spread", False, detail, summary, f"{node.name} had {labels}")
         detail = ", ".join(
-            f"{counts.at(node)} in {counts.describe_domain(node)}, {_floor(constraint, counts)} elsewhere"
+            f"{counts.at(node)} in {counts.describe_domain(node)}, {_global_minimum(constraint, counts)} elsewhere"
             for constraint, counts, _ in violated
         )
         remedy = (
-            f"more of its kind were outside {' and '.join(counts.describe_domain(node) for _, counts, _ in violated)}"
+            f"more matching pods ran outside {' and '.join(counts.describe_domain(node) for _, counts, _ in violated)}"
         )
         return FilterResult("spread", False, detail, summary, remedy)
 
@@ -171,17 +173,17 @@ class TopologySpreadFilter:
 def _excess(node: NodeInfo, constraint: TopologySpread, counts: DomainCounts, counted: bool) -> int:
     if counts.topology_key not in node.labels:
         return 1
-    return counts.at(node) + counted - _floor(constraint, counts) - constraint.max_skew
+    return counts.at(node) + counted - _global_minimum(constraint, counts) - constraint.max_skew
 
 
-def _floor(constraint: TopologySpread, counts: DomainCounts) -> int:
-    """Return the fewest pods in a domain; domains that are still missing count as empty ones."""
+def _global_minimum(constraint: TopologySpread, counts: DomainCounts) -> int:
+    """Return the global minimum count, which is zero while there are fewer domains than minDomains."""
     return counts.fewest() if len(counts.counts) >= constraint.min_domains else 0
 
 
-def _crowded(all_counts: Iterable[DomainCounts], node: NodeInfo) -> str:
+def _occupied_domains(all_counts: Iterable[DomainCounts], node: NodeInfo) -> str:
     return " and ".join(dict.fromkeys(counts.describe_domain(node) for counts in all_counts if counts.at(node)))
 
 
-def _named(terms: Iterable[AffinityTerm]) -> str:
+def _describe_selectors(terms: Iterable[AffinityTerm]) -> str:
     return " and ".join(dict.fromkeys(str(term.selector.labels) or "any label" for term in terms))

@@ -1,4 +1,4 @@
-"""Keep the claims, classes and slices of the cluster, change by change. Pure."""
+"""Index of the cluster's ResourceClaims, DeviceClasses and ResourceSlices, updated incrementally. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DEVICE_KINDS = ("DeviceClass", "DeviceTaintRule", "ResourceSlice", "ResourceClai
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PublishedDevice:
-    """Holds one device of a slice. ``verdicts``: the value of expressions for it, or why they have none."""
+    """One device in a slice. ``verdicts`` caches each expression's result for it, or the error message."""
 
     id: DeviceId
     device: Device
@@ -29,24 +29,25 @@ class PublishedDevice:
 
     @property
     def reach(self) -> Device | ResourceSliceSpec:
-        """Return the one of the two that says which nodes reach the device."""
+        """Return the device or its slice's spec, whichever defines the nodes that can access the device."""
         return self.device if self.slice.spec.per_device_node_selection else self.slice.spec
 
 
 class DeviceIndex:
-    """Knows which devices a node reaches and which are allocated."""
+    """Index of the devices that each node can access, and of the allocated devices."""
 
     def __init__(self) -> None:
         self.claims: dict[tuple[str, str], ResourceClaim] = {}
         self.classes: dict[str, DeviceClass] = {}
         self.slices: dict[str, ResourceSlice] = {}
-        self.allocated: Counter[DeviceId] = Counter()  # by how many claims: others may write their status too
+        # number of claims, which can exceed one because other clients can write claim status
+        self.allocated: Counter[DeviceId] = Counter()
         self._rules: dict[str, DeviceTaintRule] = {}
         self._devices: dict[str, tuple[PublishedDevice, ...]] = {}  # by slice
-        self._current: dict[str | None, list[str]] | None = None  # node, if it is only one -> slices
+        self._current: dict[str | None, list[str]] | None = None  # node name, or None if shared -> slices
 
     def apply(self, key: Key, obj: Object | None) -> set[str]:
-        """Apply a change, where ``obj`` None means deleted; return the nodes whose own devices it takes or frees."""
+        """Apply a change; ``obj`` None means deleted. Return the nodes whose own devices were allocated or freed."""
         match obj:
             case DeviceClass():
                 self.classes[key.name] = obj
@@ -65,7 +66,7 @@ class DeviceIndex:
         return set()
 
     def reached_from(self, node: LabelledNode) -> list[PublishedDevice]:
-        """Return the node's own devices and then those that it shares, in the order of their pools and slices."""
+        """Return the node's own devices, then the shared devices that it can access, in pool and slice order."""
         current = self._current_slices()
         own = [each for name in current.get(node.name, ()) for each in self._devices[name]]
         shared = (each for name in current.get(None, ()) for each in self._devices[name])
@@ -76,7 +77,7 @@ class DeviceIndex:
         yield from (rule.spec.taint for rule in self._rules.values() if selects(rule, published.id))
 
     def claimed_counts(self, node: Node) -> dict[str, int]:
-        """Return how many units of each of the node's extended resources belong to claims."""
+        """Return how many units of each of the node's extended resources are allocated to claims."""
         name = node.metadata.name
         return {
             resource: sum((DRIVER, name, device_name(resource, each)) in self.allocated for each in unit_ids)
@@ -102,7 +103,7 @@ class DeviceIndex:
             self._current = None
 
     def _current_slices(self) -> dict[str | None, list[str]]:
-        """Return the slices that count: those of a pool's newest generation, once all of them are there."""
+        """Return the slices of each pool's newest generation, if that generation is complete."""
         if self._current is None:
             pools: dict[tuple[str, str], list[ResourceSlice]] = {}
             for _, each in sorted(self.slices.items()):

@@ -1,8 +1,9 @@
-"""Decide whether the claims of a pod allow a node, and what placing the pod there writes. Pure.
+"""Check whether a node can satisfy a pod's ResourceClaims, and build the writes for placing the pod there. Pure.
 
-The units of a node's extended resources are also devices for claims, and none may be given both ways. Units that claims
-have are taken off what the node offers as extended resources (cluster.py), and its worker passes them over. Only the
-worker knows which units it has given as an extended resource, so no claim gets a unit of that resource meanwhile.
+The units of a node's extended resources are also published as devices, and no unit may be allocated both ways. Units
+allocated to claims are subtracted from the node's extended resources (cluster.py), and its worker skips them. Only the
+worker knows which units it assigned as an extended resource, so claims get no unit of a resource that is in use that
+way.
 """
 
 from __future__ import annotations
@@ -26,26 +27,26 @@ from orchestr8.master.scheduler.info import DeviceRefusal, NodeAllocation, NodeI
 
 
 class PodDevices:
-    """Answers for one pod, as long as the index does not change."""
+    """Device allocation for one pod. Its cached results are valid until the index changes."""
 
     def __init__(self, index: DeviceIndex, pod: Pod) -> None:
         self._index = index
         self._pod = pod
-        self._answers: dict[str, tuple[NodeInfo, frozenset[str], tuple[Pick, ...] | DeviceRefusal]] = {}
+        self._results: dict[str, tuple[NodeInfo, frozenset[str], tuple[Pick, ...] | DeviceRefusal]] = {}
 
     def refusal(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> DeviceRefusal | None:
-        answer = self._answer(family, node, usage)
-        return answer if isinstance(answer, DeviceRefusal) else None
+        result = self._allocate(family, node, usage)
+        return result if isinstance(result, DeviceRefusal) else None
 
     def step(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> TransactionStep:
-        """Return the writes that allocate and reserve the claims on a node that was not refused.
+        """Return the writes that allocate and reserve the claims on a node that passed the filter.
 
-        The slices of the devices are written again as they are. So of two transactions that count on the same free
-        device only one succeeds, even when the scheduler does not know what became of the first.
+        The devices' slices are rewritten unchanged. Two transactions that need the same free device therefore conflict,
+        even if the scheduler does not know the outcome of the first.
         """
-        picks = self._answer(family, node, usage)
+        picks = self._allocate(family, node, usage)
         if isinstance(picks, DeviceRefusal):
-            raise ValueError(f"node {node.name} was refused: {picks.summary}")
+            raise ValueError(f"node {node.name} did not pass the device filter: {picks.summary}")
         claims = [each if each.status.allocation else allocated(each, picks, node.name) for each in self._claims]
         slices = [self._index.slices[name] for name in sorted({device.slice.metadata.name for _, device in picks})]
         written = (*(pod_claims.reserved_for(each, self._pod) for each in claims), *slices)
@@ -53,7 +54,7 @@ class PodDevices:
 
     @cached_property
     def _claims(self) -> list[ResourceClaim]:
-        """Return each claim of the pod once. Raises AllocationFailed while one is missing or not for the pod."""
+        """Return the pod's distinct claims. Raises AllocationFailed if one is missing or unusable by the pod."""
         claims: dict[str, ResourceClaim] = {}
         for own_name, name in pod_claims.claim_names(self._pod).items():
             if not name:
@@ -61,8 +62,8 @@ class PodDevices:
             claim = self._index.claims.get((self._pod.metadata.namespace, name))
             if claim is None:
                 raise AllocationFailed(f'could not find ResourceClaim "{self._pod.metadata.namespace}/{name}"')
-            if why := pod_claims.why_unusable(self._pod, own_name, claim):
-                raise AllocationFailed(why)
+            if problem := pod_claims.why_unusable(self._pod, own_name, claim):
+                raise AllocationFailed(problem)
             claims[name] = claim
         return list(claims.values())
 
@@ -70,18 +71,18 @@ class PodDevices:
     def _allocator(self) -> Allocator:
         return Allocator(self._index, [each for each in self._claims if each.status.allocation is None])
 
-    def _answer(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[Pick, ...] | DeviceRefusal:
+    def _allocate(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[Pick, ...] | DeviceRefusal:
         in_use = (*usage.extended.items(), *family.requests.extended)
         resources = frozenset(attribute_text(resource) for resource, amount in in_use if amount)
-        known = self._answers.get(node.name)
+        known = self._results.get(node.name)
         if known is not None and known[0] is node and known[1] == resources:
             return known[2]
         try:
-            answer = self._search(node, resources)
+            result = self._search(node, resources)
         except AllocationFailed as error:
-            answer = DeviceRefusal(str(error), str(error), f"not so: {error}")
-        self._answers[node.name] = (node, resources, answer)
-        return answer
+            result = DeviceRefusal(str(error), str(error), f"this were resolved: {error}")
+        self._results[node.name] = (node, resources, result)
+        return result
 
     def _search(self, node: NodeInfo, resources_in_use: frozenset[str]) -> tuple[Pick, ...] | DeviceRefusal:
         for claim in self._claims:
@@ -90,7 +91,7 @@ class PodDevices:
                 return DeviceRefusal("elsewhere", "resourceclaim not available on the node")
         if not node.runs_claims:
             summary = "node(s) didn't match Pod's required features"
-            return DeviceRefusal("older worker", summary, f"the worker of {node.name} were upgraded")
+            return DeviceRefusal("older worker", summary, f"the worker on {node.name} were upgraded")
 
         def is_busy(published: PublishedDevice) -> bool:
             resource = attribute(published, "resource") if resources_in_use and published.id[0] == DRIVER else None
@@ -103,15 +104,15 @@ class PodDevices:
         remedy = f"{node.name} had free devices for the pod's claims"
         refusal = DeviceRefusal("none free", "cannot allocate all claims", remedy)
         if any(map(is_busy, devices)) and self._allocator.allocate(devices, lambda _: False) is not None:
-            remedy = f"no pod asked for these devices of {node.name} as an extended resource"
+            remedy = f"no pod requested these devices on {node.name} as an extended resource"
             return msgspec.structs.replace(refusal, detail="in use as extended resource", remedy=remedy)
         return refusal
 
 
 class DeviceClaimsFilter:
-    """Requires that the node reaches the devices of the pod's allocated claims, and has some for the others.
+    """Filter that requires access to the devices of allocated claims, and free devices for unallocated claims.
 
-    A change of claims, classes or slices needs no event: it makes the waiting pods with claims new families.
+    Changes to claims, classes or slices need no retry event, because they give pending pods with claims a new family.
     """
 
     retry_events = ClusterEvent.NODE_CAPACITY | ClusterEvent.POD_REMOVED | ClusterEvent.NODE_LABELS

@@ -1,4 +1,4 @@
-"""Decide whether a device is one that a request asks for: by expressions, capacities and tolerations. Pure."""
+"""Match devices against a request's CEL selectors, capacities and tolerations. Pure."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ from orchestr8.api.devices.taints import tolerates
 from orchestr8.errors import BadRequest
 from orchestr8.master.scheduler.devices.index import PublishedDevice
 
-Wish = ExactDeviceRequest | DeviceSubRequest
-_POD_COST = 200_000  # some 20,000 plain selectors; each device remembers its answers, so the next try gets further
-_VERDICTS_KEPT = 64  # for each device
+ExactRequest = ExactDeviceRequest | DeviceSubRequest
+_POD_COST = 200_000  # about 20,000 simple selectors; results are cached per device, so a retry gets further
+_RESULTS_CACHED = 64  # per device
 
 
 class AllocationFailed(Exception):
-    """Raised when a claim cannot be judged at all, with the reason for its user."""
+    """A claim cannot be evaluated on any node. The message is shown to the user."""
 
 
 class Selectors:
-    """Evaluates the selectors of one pod's claims."""
+    """Evaluator for the selectors of one pod's claims, with a shared cost budget."""
 
     def __init__(self) -> None:
         self._cost_left = _POD_COST
 
-    def accept(self, wish: Wish, device_class: DeviceClass, published: PublishedDevice, claim: str) -> bool:
-        """Return whether the device is of the class and as wished. Raises AllocationFailed."""
+    def accept(self, request: ExactRequest, device_class: DeviceClass, published: PublishedDevice, claim: str) -> bool:
+        """Return whether the device matches the class and the request. Raises AllocationFailed."""
         for owner, selectors in (
             (f"class {device_class.metadata.name}", device_class.spec.selectors),
-            (f"claim {claim}", wish.selectors),
+            (f"claim {claim}", request.selectors),
         ):
             for index, selector in enumerate(selectors):
                 try:
@@ -46,18 +46,18 @@ class Selectors:
                         return False
                 except (EvaluationFailed, BadRequest) as error:
                     raise AllocationFailed(f"{owner}: selector #{index}: CEL runtime error: {error.message}") from error
-        return wish.capacity is None or all(
-            (has := _named(published.device.capacity, name, published.id[0])) is not None
-            and quantity.parse(has.value) >= quantity.parse(amount)
-            for name, amount in wish.capacity.requests.items()
+        return request.capacity is None or all(
+            (capacity := _lookup(published.device.capacity, name, published.id[0])) is not None
+            and quantity.parse(capacity.value) >= quantity.parse(amount)
+            for name, amount in request.capacity.requests.items()
         )
 
     def _is_true(self, expression: str, published: PublishedDevice) -> bool:
         verdict = published.verdicts.get(expression)
         if verdict is None:
             if self._cost_left < 0:
-                raise EvaluationFailed("the selectors cost too much for this many devices: simplify them")
-            if len(published.verdicts) >= _VERDICTS_KEPT:
+                raise EvaluationFailed("the selectors exceed the cost limit for this many devices: simplify them")
+            if len(published.verdicts) >= _RESULTS_CACHED:
                 published.verdicts.clear()
             published.verdicts[expression] = verdict = self._evaluate(expression, published)
         if isinstance(verdict, str):
@@ -65,7 +65,7 @@ class Selectors:
         return verdict
 
     def _evaluate(self, expression: str, published: PublishedDevice) -> bool | str:
-        """Return the expression's value, or why it has none."""
+        """Return the expression's value, or an error message."""
         compiled, variables = compile_expression(expression, ("device",)), {"device": _variable(published)}
         try:
             value = compiled.evaluate(variables)
@@ -77,7 +77,7 @@ class Selectors:
 
 
 def attribute(published: PublishedDevice, full_name: str) -> DeviceAttribute | None:
-    found: DeviceAttribute | None = _named(published.device.attributes, full_name, published.id[0])
+    found: DeviceAttribute | None = _lookup(published.device.attributes, full_name, published.id[0])
     return found
 
 
@@ -85,18 +85,18 @@ def is_tolerated(taints: Iterable[DeviceTaint], tolerations: tuple[DeviceTolerat
     return all(taint.effect == "None" or any(tolerates(each, taint) for each in tolerations) for taint in taints)
 
 
-def _named(facts: dict[str, Any], name: str, driver: str) -> Any:
-    """Return an attribute or a capacity. A name without a domain has that of the driver."""
+def _lookup(values: dict[str, Any], name: str, driver: str) -> Any:
+    """Look up an attribute or capacity. A name without a domain is in the driver's domain."""
     short_name = name.removeprefix(f"{driver}/")
-    return facts.get(short_name, facts.get(f"{driver}/{short_name}"))
+    return values.get(short_name, values.get(f"{driver}/{short_name}"))
 
 
 class _Domains(dict[str, dict[str, Any]]):
-    """Holds attributes or capacities by their domain. A domain that the device lacks is empty, and no error."""
+    """Attributes or capacities by domain. A missing domain is empty instead of an error."""
 
-    def __init__(self, facts: dict[str, Any], driver: str) -> None:
+    def __init__(self, values: dict[str, Any], driver: str) -> None:
         super().__init__()
-        for full_name, value in facts.items():
+        for full_name, value in values.items():
             domain, _, name = full_name.rpartition("/")
             self.setdefault(domain or driver, {})[name] = value
 
@@ -105,7 +105,7 @@ class _Domains(dict[str, dict[str, Any]]):
 
 
 def _variable(published: PublishedDevice) -> dict[str, Any]:
-    from orchestr8.api.cel.library.quantities import Quantity  # the library is loaded with the first expression
+    from orchestr8.api.cel.library.quantities import Quantity  # imported lazily, with the first expression
 
     device, driver = published.device, published.id[0]
     amounts = {name: Quantity(quantity.parse(each.value)) for name, each in device.capacity.items()}
@@ -117,15 +117,15 @@ def _variable(published: PublishedDevice) -> dict[str, Any]:
     }
 
 
-def _value(fact: DeviceAttribute) -> Any:
+def _value(source: DeviceAttribute) -> Any:
     from orchestr8.api.cel.library.versions import parse_semver
 
     try:
-        if fact.version is not None:
-            return parse_semver(fact.version)
-        if fact.versions:
-            return [parse_semver(each) for each in fact.versions]
+        if source.version is not None:
+            return parse_semver(source.version)
+        if source.versions:
+            return [parse_semver(each) for each in source.versions]
     except ValueError as error:
         raise EvaluationFailed(str(error)) from error
-    single = (each for each in (fact.bool_, fact.int_, fact.string) if each is not None)
-    return next(single, fact.bools or fact.ints or fact.strings)
+    single = (each for each in (source.bool_, source.int_, source.string) if each is not None)
+    return next(single, source.bools or source.ints or source.strings)

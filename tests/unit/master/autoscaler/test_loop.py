@@ -11,7 +11,7 @@ from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.clock import Clock
 from orchestr8.master.apiserver.messages import Identity
-from orchestr8.master.autoscaler.loop import LOOK_SECONDS, run_autoscaler
+from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
 from tests.unit.master.autoscaler.test_adapters import QUEUE, registered, values
 from tests.unit.master.autoscaler.test_decide import Cluster
@@ -33,12 +33,12 @@ async def test_a_busy_workload_grows_and_who_is_not_there_is_not_asked_about(aut
     async with trio.open_nursery() as nursery:
         clock = Clock(cluster.now.wall.timestamp() - trio.current_time())
         nursery.start_soon(run_autoscaler, store, store, clock, cluster.names, usage, no_adapter)
-        await trio.sleep(1.5 * LOOK_SECONDS)
+        await trio.sleep(1.5 * SYNC_PERIOD_SECONDS)
         assert cluster.get(Deployment, "web").spec.replicas == 4
         assert [event.reason for event in cluster.list(Event)] == ["SuccessfulRescale"]
         assert len(asked) == 1
         cluster.remove(cluster.get(HorizontalPodAutoscaler, "web"))
-        await trio.sleep(2 * LOOK_SECONDS)
+        await trio.sleep(2 * SYNC_PERIOD_SECONDS)
         assert len(asked) == 1
         nursery.cancel_scope.cancel()
 
@@ -57,7 +57,7 @@ async def test_an_adapter_is_asked_as_the_autoscaler_and_a_silent_one_holds_noth
             await trio.sleep_forever()
         return values(queue="40")
 
-    with trio.move_on_after(1.9 * LOOK_SECONDS):
+    with trio.move_on_after(1.9 * SYNC_PERIOD_SECONDS):
         clock = Clock(cluster.now.wall.timestamp() - trio.current_time())
         await run_autoscaler(store, store, clock, cluster.names, usage, get)
     assert cluster.get(Deployment, "web").spec.replicas == 4

@@ -10,7 +10,7 @@ import pytest
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus, Taint
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import NOT_READY_TAINT, UNREACHABLE_TAINT
-from orchestr8.master.controllers.node_lifecycle import wanted_taints
+from orchestr8.master.controllers.node_lifecycle import desired_taints
 from tests.unit.master.controllers.cluster import EPOCH
 
 PREFIX = "node.kubernetes.io"
@@ -25,7 +25,7 @@ def node(*taints: Taint, **conditions: Any) -> Node:
 
 
 def keys(subject: Node) -> set[tuple[str, str]]:
-    return {(taint.key, taint.effect) for taint in wanted_taints(subject, EPOCH)}
+    return {(taint.key, taint.effect) for taint in desired_taints(subject, EPOCH)}
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_conditions_become_taints(conditions: dict[str, str], taints: set[tuple[
 
 def test_a_taint_goes_with_its_condition_and_keeps_its_time_until_then() -> None:
     pressed = node(MINE, Ready="True", MemoryPressure="True")
-    tainted = msgspec.structs.replace(pressed, spec=NodeSpec(taints=wanted_taints(pressed, EPOCH)))
-    assert wanted_taints(tainted, EPOCH.replace(year=2030)) == tainted.spec.taints
+    tainted = msgspec.structs.replace(pressed, spec=NodeSpec(taints=desired_taints(pressed, EPOCH)))
+    assert desired_taints(tainted, EPOCH.replace(year=2030)) == tainted.spec.taints
     calm = node(*tainted.spec.taints, Ready="True", MemoryPressure="False")
-    assert wanted_taints(calm, EPOCH) == (MINE,)
+    assert desired_taints(calm, EPOCH) == (MINE,)

@@ -14,7 +14,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import job_status, transactions
 from orchestr8.master.controllers.job import decide
-from orchestr8.master.controllers.job_pods import is_over, is_tracked
+from orchestr8.master.controllers.job_pods import counts_as_finished, is_tracked
 from tests.unit.master.controllers.job.cluster import SUM, Cluster, is_there
 
 
@@ -39,7 +39,7 @@ class Life(Cluster):
                 if is_tracked(pod) and (uid not in after or not is_tracked(after[uid]))
             ]
             counted = sum(self.numbers[1:]) - (job.status.succeeded or 0) - (job.status.failed or 0)
-            assert counted == sum(is_over(job, pod) for pod in let_go)
+            assert counted == sum(counts_as_finished(job, pod) for pod in let_go)
 
     def check(self) -> None:
         spec, active = self.job.spec, self.pods()
