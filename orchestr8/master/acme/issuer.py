@@ -164,7 +164,7 @@ class _Issuer:
     async def _process(self, order: certificate_orders.CertificateOrder, settings: AcmeSettings) -> None:
         """Process an order unless it is in backoff. ``settings`` are the settings under which it became due."""
         failures = self._failures.get((order, settings))
-        if failures is not None and trio.current_time() < failures.again_at:
+        if failures is not None and trio.current_time() < failures.retry_at:
             return
         try:
             await self._obtain(order, settings)
@@ -172,7 +172,7 @@ class _Issuer:
             failures = failures or retries.Failures(addresses=await self._addresses(order))
             now, retry_after = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
             self._failures[order, settings] = failures = retries.after_failure(failures, now, retry_after)
-            seconds = round(failures.again_at - now)
+            seconds = round(failures.retry_at - now)
             _log.warning("cannot obtain certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
             await self._record_event(
                 order, "Warning", "CertificateFailed", f"{', '.join(order.hosts)}: {error.message}"

@@ -20,7 +20,7 @@ class Failures(msgspec.Struct, frozen=True):
     """
 
     count: int = 0
-    again_at: float = 0.0
+    retry_at: float = 0.0
     not_before: float = 0.0
     addresses: frozenset[tuple[str, str]] = frozenset()
     restarts: int = 0
@@ -29,7 +29,7 @@ class Failures(msgspec.Struct, frozen=True):
 def after_failure(before: Failures, now: float, retry_after_seconds: float) -> Failures:
     seconds = max(retry_after_seconds, min(_SECONDS_MAX, _SECONDS_FIRST * 2 ** min(before.count, 20)))
     return msgspec.structs.replace(
-        before, count=before.count + 1, again_at=now + seconds, not_before=now + retry_after_seconds
+        before, count=before.count + 1, retry_at=now + seconds, not_before=now + retry_after_seconds
     )
 
 
@@ -38,7 +38,7 @@ def after_lookup(before: Failures, addresses: frozenset[tuple[str, str]]) -> Fai
     if addresses <= before.addresses or before.restarts >= _RESTARTS_MAX:
         return before
     return Failures(
-        again_at=before.not_before,
+        retry_at=before.not_before,
         not_before=before.not_before,
         addresses=before.addresses | addresses,
         restarts=before.restarts + 1,

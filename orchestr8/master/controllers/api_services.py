@@ -38,11 +38,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     missing = {each.metadata.name: each for each in _local_api_services(view)}
     writes: list[Write] = []
     for stored in view.list(APIService):
-        wanted = missing.pop(stored.metadata.name, None)
-        if wanted is None and _MANAGED in stored.metadata.labels and stored.spec.service is None:
+        desired = missing.pop(stored.metadata.name, None)
+        if desired is None and _MANAGED in stored.metadata.labels and stored.spec.service is None:
             writes += [Remove(stored)] if stored.metadata.deletion_timestamp is None else []
-        elif wanted is not None and stored.spec.service is not None and group_version(stored) in BUILT_IN:
-            writes.append(Update(change(stored, spec=wanted.spec)))
+        elif desired is not None and stored.spec.service is not None and group_version(stored) in BUILT_IN:
+            writes.append(Update(change(stored, spec=desired.spec)))
         elif stored.spec.service is None and (local := with_availability(stored, *_LOCAL, now.wall)) != stored:
             writes.append(UpdateStatus(local))
     return Plan((*writes, *(Create(with_availability(each, *_LOCAL, now.wall)) for each in missing.values())))

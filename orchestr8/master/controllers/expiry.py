@@ -136,9 +136,7 @@ class PodCertificateRequests:
 
 
 def _last_seen(event: Event) -> datetime:
-    """Return the event's latest timestamp. The creation time is included because the others use the reporter's
-    clock.
-    """
+    """Return the event's latest timestamp, including its creation time, since the reporter's clock may be wrong."""
     series = event.series.last_observed_time if event.series is not None else None
     times = (series, event.last_timestamp, event.event_time, event.metadata.creation_timestamp)
     return max(filter(None, times), default=_EPOCH)

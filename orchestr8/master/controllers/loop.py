@@ -199,9 +199,7 @@ class _Worker:
         self._woken = trio.Event()
 
     def watches(self, kind: str, present: Sequence[str]) -> bool:
-        """Return whether a change of ``kind`` can affect this controller, given the kinds ``present`` in the
-        cluster.
-        """
+        """Return whether a change of ``kind`` matters, given the kinds ``present`` in the cluster."""
         kinds, subjects = self._controller.kinds, self._controller.subjects
         return (kinds is None or kind in kinds) and (not subjects or any(each in present for each in subjects))
 

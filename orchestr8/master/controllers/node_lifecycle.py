@@ -149,10 +149,10 @@ def _silent_seconds(node: Node, now: Moment, detector: FailureDetector) -> float
 
 def _silence_message(name: str, now: Moment, detector: FailureDetector) -> str:
     message = f"no heartbeat for {limits.NODE_LEASE_SECONDS:g} s"
-    answers = detector.host_answers(name, now)
+    responds = detector.host_answers(name, now)
     return (
         f"{message}, but the host responds to probes: it is overloaded, or its worker is not running"
-        if answers
+        if responds
         else message
     )
 

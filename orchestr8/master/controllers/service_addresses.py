@@ -83,9 +83,7 @@ class OtherServices:
         return any(each.metadata.uid == self._service.metadata.uid for each in self.view.services_holding(address))
 
     def _is_reserved(self, value: str | tuple[int, str]) -> bool:
-        """Return whether an IPAddress reserves the address for a non-Service. A Service that already has it
-        keeps it.
-        """
+        """Return whether an IPAddress reserves the address for a non-Service, and no Service has it yet."""
         address = self.view.get(IPAddress, "", value) if isinstance(value, str) else None
         if address is None or self.view.services_holding(value):
             return False

@@ -328,8 +328,8 @@ class SchedulerCache:
             self._usage.pop(pod.node_name, None)
         else:
             self._usage[pod.node_name] = usage
-        still_there = replacement is not None and replacement.occupies_node and replacement.family is pod.family
-        return ClusterEvent.NONE if still_there else ClusterEvent.POD_REMOVED
+        is_unchanged = replacement is not None and replacement.occupies_node and replacement.family is pod.family
+        return ClusterEvent.NONE if is_unchanged else ClusterEvent.POD_REMOVED
 
 
 def in_dependency_order(view: View) -> list[StoredObject]:

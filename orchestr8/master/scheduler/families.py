@@ -72,9 +72,7 @@ class PodFamilies:
         )
 
     def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
-        """Return the pod's family. Pods from one template usually arrive consecutively, so the last result is
-        cached.
-        """
+        """Return the pod's family. The last result is cached, because a template's pods arrive consecutively."""
         if devices is not None:
             return self._read_family(pod, volumes, devices)
         spec = msgspec.structs.replace(pod.spec, node_name=None)

@@ -165,9 +165,7 @@ class _Scheduler:
             self._queue.add(pod)
 
     def _check_placed(self) -> None:
-        """Requeue the pods that are still pending after the cache has caught up, because their binding did not
-        commit.
-        """
+        """Requeue the pods whose binding did not commit. The cache must have caught up first."""
         for key in self._placed:
             pod = self._cluster.pods.get(key)
             if pod is not None and pod.is_pending:

@@ -174,9 +174,7 @@ class Preemption:
         return violating
 
     def _mark_victims(self, node_name: str, victims: Sequence[PodInfo]) -> None:
-        """Mark the victims as terminating and charge their budgets, so that they cost nothing for this round's next
-        pod.
-        """
+        """Mark the victims as terminating and charge their budgets, for the rest of this round."""
         victim_keys = {each.key for each in victims}
         node_pods = (self._on_node or {}).get(node_name, [])
         node_pods[:] = [

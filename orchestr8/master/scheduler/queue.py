@@ -61,9 +61,7 @@ class SchedulingQueue:
         self.retry_after(ClusterEvent.ANY)
 
     def pop(self, pods_max: int, families_max: int) -> list[PodInfo]:
-        """Remove and return the next pods to schedule, in order. Put them back with ``add`` or
-        ``add_unschedulable``.
-        """
+        """Remove and return the next pods, in order. Put them back with ``add`` or ``add_unschedulable``."""
         taken: list[PodInfo] = []
         families: set[PodFamily] = set()
         while self._heap and len(taken) < pods_max:

@@ -83,9 +83,7 @@ class VolumeDataManager:
             yield read_chunk
 
     async def restore(self, bound: BoundClaim, read_chunk: ReadChunk) -> int:
-        """Replace the data with the archive from ``read_chunk``, and return its size. Raises Conflict if it is
-        in use.
-        """
+        """Replace the data with the archive, and return its size. Raises Conflict if the claim is in use."""
         return await self._with_lock(
             bound, "restore", lambda _mark: self._write(bound, bound.node, read_chunk, _ignore_progress)
         )

@@ -208,13 +208,13 @@ def _pod_outcome(
     new: Pod | None,
     explain: Callable[[Pod], tuple[str, ...]],
 ) -> PodOutcome:
-    shown = old or new
-    assert shown is not None
-    meta, hints = shown.metadata, tuple[str, ...]()
+    pod = old or new
+    assert pod is not None
+    meta, hints = pod.metadata, tuple[str, ...]()
     if new is None:
-        is_there = _find_in(trial.view(), shown) is not None
-        is_stuck = is_there and (meta.uid in findings.held or shown.spec.node_name in trial.lost_nodes)
-        fate, reason = ("stays", _why_stuck(shown, findings)) if is_stuck else ("ends", _loss_warnings(shown, findings))
+        still_exists = _find_in(trial.view(), pod) is not None
+        is_stuck = still_exists and (meta.uid in findings.held or pod.spec.node_name in trial.lost_nodes)
+        fate, reason = ("stays", _why_stuck(pod, findings)) if is_stuck else ("ends", _loss_warnings(pod, findings))
     elif new.spec.node_name:
         fate, reason = (
             "moves" if old is not None else "starts",

@@ -144,7 +144,7 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
     if lost and 2 * remaining <= len(voters):
         findings.paralysis = "the masters would have no quorum"
         findings.notes.append(
-            f"{remaining} of {len(voters)} masters would remain, which is not a quorum: pods on other nodes keep "
+            f"{remaining} of {len(voters)} masters would remain, leaving no quorum: pods on other nodes keep "
             "running, but nothing can be replaced or changed until a master returns"
         )
         return

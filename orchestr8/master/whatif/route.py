@@ -104,7 +104,7 @@ def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
         if _may_read(call, kind, namespace, name) and deps.store.view().stored(kind, namespace, name) is not None:
             return ResourceTarget(kinds.by_name(kind), namespace, name)
     call.require(_read_permission(candidates[0], namespace, name))
-    raise NotFound(f'{question.kind or "scalable workload"} "{name}" not found in namespace "{namespace}"')
+    raise NotFound(f'there is no {question.kind or "scalable workload"} "{name}" in namespace "{namespace}"')
 
 
 def _may_read(call: Call, kind: str, namespace: str, name: str) -> bool:

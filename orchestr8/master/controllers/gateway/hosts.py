@@ -55,11 +55,10 @@ class HostClaims:
         self.lost = ours.keys() & self.kept_by_ingresses
 
     def older_claim(self, host: str, namespace: str, gateway: SurveyedGateway | None) -> Claim | None:
-        """Return an older claim from another namespace that denies ``host`` to a listener or Ingress (``gateway``
-        None).
+        """Return the older claim from another namespace that denies ``host`` to this object, if any.
 
-        A wildcard conflicts only at a different address. At the same address the more specific name receives the
-        requests.
+        ``gateway`` is None for an Ingress. A wildcard conflicts only at a different address. At the same address the
+        more specific name receives the requests.
         """
         here = (None, self._shared) if gateway in (None, self._shared) else (gateway,)
         wider = [each for each in covering(host) if each]

@@ -245,10 +245,10 @@ def _policy_statuses(view: View, found: Survey, now: datetime) -> Statuses:
 def _with_entries(resource: Parsed[Any], field: str, key: str, ours: Entries, at_most: int, now: datetime) -> Json:
     """Return the status with our entries in the list ``field`` replaced by ``ours``, up to the size limit."""
     before = _stored_status(resource)
-    wanted = {_identity(reference): (reference, findings) for reference, findings in ours}
+    desired = {_identity(reference): (reference, findings) for reference, findings in ours}
 
     def entry(identity: bytes, old: Json) -> Json:
-        reference, findings = wanted.pop(identity)
+        reference, findings = desired.pop(identity)
         return {
             key: reference,
             "controllerName": CONTROLLER,
@@ -259,9 +259,9 @@ def _with_entries(resource: Parsed[Any], field: str, key: str, ours: Entries, at
     for old in before.get(field) or ():
         if old.get("controllerName") != CONTROLLER:
             entries.append(old)
-        elif (identity := _identity(old.get(key))) in wanted:
+        elif (identity := _identity(old.get(key))) in desired:
             entries.append(entry(identity, old))
-    entries += [entry(identity, {}) for identity in list(wanted)[: max(0, at_most - len(entries))]]
+    entries += [entry(identity, {}) for identity in list(desired)[: max(0, at_most - len(entries))]]
     return {**before, field: entries} if entries or field in before else before
 
 

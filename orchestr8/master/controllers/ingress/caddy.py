@@ -32,14 +32,16 @@ _GRACE_SECONDS = "10s"  # for in-flight requests during a configuration reload
 Route = dict[str, Any]
 
 
-def caddy_pod(which: ProxySet, node: str) -> Pod:
+def caddy_pod(proxy_set: ProxySet, node: str) -> Pod:
     container = Container(
         name="caddy",
         image=CADDY_IMAGE,
         command=("/usr/bin/caddy", "run", "--config", f"/config/{names.CADDY_KEY}", "--watch"),
         env=(EnvVar(name="HOME", value="/data"), EnvVar(name="XDG_DATA_HOME", value="/data")),
     )
-    return proxy_pod(which, node, container, names.CADDY_CONFIG, [CADDY_IMAGE, *(port for _, port in which.ports)])
+    return proxy_pod(
+        proxy_set, node, container, names.CADDY_CONFIG, [CADDY_IMAGE, *(port for _, port in proxy_set.ports)]
+    )
 
 
 def config(view: View, *, beside_haproxy: bool) -> dict[str, Any]:
@@ -55,7 +57,7 @@ def config(view: View, *, beside_haproxy: bool) -> dict[str, Any]:
     desired = routing.routes_by(view, annotated)
     listeners = sorted(desired.listeners, key=_specific_first)
     plain, secure = ([each for each in listeners if each.protocol == protocol] for protocol in ("HTTP", "HTTPS"))
-    challenges = [_challenge(token, answer) for token, answer in routes_of(view, ()).challenges]
+    challenges = [_challenge(token, response) for token, response in routes_of(view, ()).challenges]
     servers: dict[str, Any] = {"http": _server(plain, challenges)}
     tls: dict[str, Any] = {}
     if desired.certificates:
@@ -142,6 +144,6 @@ def _static_response(status: int, text: str) -> Route:
     return {"handler": "static_response", "status_code": status, "headers": headers, "body": text}
 
 
-def _challenge(token: str, answer: str) -> Route:
-    handle = [{"handler": "static_response", "status_code": 200, "body": answer}]
+def _challenge(token: str, response: str) -> Route:
+    handle = [{"handler": "static_response", "status_code": 200, "body": response}]
     return {"match": [{"path": [f"{CHALLENGE_PATH}{token}"]}], "handle": handle, "terminal": True}

@@ -113,9 +113,7 @@ class AffinityEvaluator:
 
     @property
     def has_preferences(self) -> bool:
-        """Return whether the pod has its own spread constraints or preferences, which disable the default zone
-        spread.
-        """
+        """Return whether the pod has spread constraints or preferences, which disable the default zone spread."""
         return bool(self._constraints.topology_spread or self._constraints.preferred)
 
     def add_placed(self, placed: PlacedPods) -> None:

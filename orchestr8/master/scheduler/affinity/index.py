@@ -24,7 +24,7 @@ from orchestr8.master.scheduler.info import PodInfo
 
 COUNTS_CACHED = 1_000  # least recently used selectors are evicted
 _NO_LABELS: Labels = {}
-_Item = TypeVar("_Asked", bound=Hashable)
+_Item = TypeVar("_Item", bound=Hashable)
 
 
 class EffectiveConstraints(msgspec.Struct, frozen=True, cache_hash=True):

@@ -68,7 +68,7 @@ async def _no_addresses(host: str) -> list[str]:
         ("eab", KEY, "CertificateObtained", "for h.com"),
         ("eab", KEY[::-1], "CertificateFailed", "verification error"),
         ("eab", "a", "CertificateFailed", "must be base64url"),
-        ("absent", KEY, "CertificateFailed", "there is no secret kube-system/absent"),
+        ("absent", KEY, "CertificateFailed", "secret kube-system/absent does not exist"),
         ("", KEY, "CertificateFailed", "set ingress.acme.externalAccountBinding"),
     ],
     ids=["right key", "wrong key", "no key", "no secret", "no binding"],

@@ -101,9 +101,9 @@ def test_a_pool_that_is_used_up_says_so_and_gives_as_soon_as_it_can() -> None:
 def test_a_service_may_ask_for_an_address(wish: dict[str, Any]) -> None:
     world = Balanced(pool("10.77.0.192/26"))
     assert api.addresses(world.serve(**wish)) == ("10.77.0.222",)
-    assert why(world.serve("other", **wish)) == "10.77.0.222 is held by another Service"
+    assert why(world.serve("other", **wish)) == "10.77.0.222 is in use by another Service"
     outside = world.serve("third", load_balancer_ip="10.99.0.1")
-    assert why(outside) == "10.99.0.1 is in none of the pools of ClusterSettings spec.loadBalancer.pools"
+    assert why(outside) == "10.99.0.1 is not in any pool in ClusterSettings spec.loadBalancer.pools"
 
 
 def test_a_pool_may_be_kept_for_those_who_name_it() -> None:
@@ -116,7 +116,7 @@ def test_a_pool_may_be_kept_for_those_who_name_it() -> None:
 def test_a_hosts_own_address_is_given_to_nobody_although_a_pool_has_it() -> None:
     world = Balanced(pool("10.77.0.1-10.77.0.4"))
     assert api.addresses(world.serve("a")) == ("10.77.0.4",)
-    assert why(world.serve("b", load_balancer_ip="10.77.0.2")) == "10.77.0.2 is the address of a host of this cluster"
+    assert why(world.serve("b", load_balancer_ip="10.77.0.2")) == "10.77.0.2 is the address of a host in this cluster"
 
 
 def test_another_implementations_class_is_left_alone() -> None:
@@ -128,7 +128,7 @@ def test_another_implementations_class_is_left_alone() -> None:
 def test_without_pools_a_service_is_reached_on_the_nodes_that_are_well() -> None:
     world = Balanced()
     assert api.addresses(world.serve()) == ("10.77.0.1", "10.77.0.2", "10.77.0.3")
-    assert "held by Service default/web" in why(world.serve("other"))
+    assert "in use by Service default/web" in why(world.serve("other"))
     assert api.addresses(world.serve("next", ports=(ServicePort(port=81),))) != ()
     assert "22/TCP of a node is the host's own" in why(world.serve("ssh", ports=(ServicePort(port=22),)))
     world.dead = {"n2"}
@@ -198,7 +198,7 @@ def test_with_local_policy_a_node_announces_that_has_an_endpoint() -> None:
 
 def test_labels_and_the_pools_selector_say_which_nodes_announce() -> None:
     world = Balanced(pool("10.77.0.200-10.77.0.220", node_selector={"edge": "yes"}))
-    assert why(world.serve()) == "no node can announce it"
+    assert why(world.serve()) == "no node can announce the address"
     made = world.get(Node, "n3", "")
     meta = msgspec.structs.replace(made.metadata, labels={"edge": "yes"})
     made = world.put(msgspec.structs.replace(made, metadata=meta))

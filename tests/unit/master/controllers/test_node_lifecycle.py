@@ -189,7 +189,7 @@ def test_a_silent_node_whose_host_still_answers_keeps_its_pods_for_a_minute():
     cluster.dead, cluster.answering = {"n1"}, {"n1"}
     cluster.pass_time(LEASE)
     assert cluster.ready("n1") == "Unknown" and not cluster.get(Pod, "a").is_ready
-    assert "its host answers" in find_condition(cluster.get(Node, "n1", ""), "Ready").message
+    assert "the host responds to probes" in find_condition(cluster.get(Node, "n1", ""), "Ready").message
     cluster.pass_time(limits.ANSWERING_EVICTION_SECONDS - 1)
     assert cluster.get(Pod, "a") is not None
     cluster.pass_time(1)

@@ -57,7 +57,9 @@ def test_an_encrypted_cluster_stays_so_when_a_node_comes_that_cannot() -> None:
     decided(world)
     network = decided(put(world, node("w2", False))).status.network
     assert (network.mode, network.encrypted) == ("wireguard", True)
-    assert network.message == "nodes that cannot take part, and run no pods until they can: w2 (no module)"
+    assert network.message == (
+        "these nodes cannot join the encrypted network and run no pods until they can: w2 (no module)"
+    )
 
 
 def test_only_an_operators_word_ends_encryption() -> None:

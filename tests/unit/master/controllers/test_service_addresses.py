@@ -164,7 +164,7 @@ def test_every_address_of_a_range_is_given_once_and_then_it_is_used_up(prefix, s
         given_out.append(allocate(service(f"s{seed}-{number}"), given_out, ranges))
     addresses = {each.spec.cluster_ip for each in given_out}
     assert len(addresses) == len(given_out)
-    with pytest.raises(Invalid, match="used up"):
+    with pytest.raises(Invalid, match="is full"):
         allocate(service("one-more"), given_out, ranges)
 
 

@@ -56,7 +56,7 @@ def test_an_added_range_gives_addresses_when_asked_and_when_the_first_is_used_up
     assert lab.get(ServiceCIDR, "more", "").metadata.finalizers == ("networking.k8s.io/service-cidr-finalizer",)
     assert lab.serve("named", "10.97.0.2").spec.cluster_ip == "10.97.0.2"
     assert [lab.serve(name).spec.cluster_ip for name in "abc"] == ["10.96.0.1", "10.96.0.2", "10.97.0.1"]
-    with pytest.raises(Invalid, match=r"used up.*ServiceCIDR"):
+    with pytest.raises(Invalid, match=r"is full.*ServiceCIDR"):
         lab.serve("d")
 
 
@@ -87,9 +87,9 @@ def test_a_deleted_range_stays_for_the_services_that_no_other_range_covers():
 @pytest.mark.parametrize(
     ("cidr", "address", "what"),
     [
-        ("10.80.4.0/24", "10.80.4.9", "the range of pods"),
-        ("10.0.0.0/8", "10.1.0.9", "the range of pods"),
-        ("127.0.0.0/24", "127.0.0.9", "special purposes"),
+        ("10.80.4.0/24", "10.80.4.9", "the pod CIDR"),
+        ("10.0.0.0/8", "10.1.0.9", "the pod CIDR"),
+        ("127.0.0.0/24", "127.0.0.9", "a special-purpose range"),
         ("192.0.2.0/24", "192.0.2.9", "the address of a node"),
         ("198.51.100.0/24", "198.51.100.9", "the address of a master"),
     ],

@@ -109,7 +109,7 @@ async def test_no_claim_gets_a_unit_while_the_worker_gives_some_as_an_extended_r
         await trio.sleep(1)
         assert nodes_of(store) == {"p": None, "x": "a"}
         (hint,) = explain(store.view(), "default", "p", NOON).hints
-        assert hint == "no pod asked for these devices of a as an extended resource"
+        assert hint == "no pod requested these devices on a as an extended resource"
         end(store, "x")
         await trio.sleep(1)
         assert nodes_of(store) == {"p": "a"}
@@ -232,7 +232,7 @@ async def test_selectors_that_are_costly_for_each_device_are_given_up(autojump_c
     costly = f"'{'x' * 8000}'.split('').all(each, each == 'x')"
     async with scheduler(*with_gpus("a", 128), *by_claim("p", costly)) as store:
         await trio.sleep(1)
-        assert "the selectors cost too much for this many devices" in scheduled(store, "p").message
+        assert "the selectors exceed the cost limit for this many devices" in scheduled(store, "p").message
 
 
 async def test_devices_differ_where_they_must_and_have_the_capacity_asked_for(autojump_clock: trio.abc.Clock) -> None:

@@ -39,7 +39,7 @@ def test_the_table_shows_every_node_with_all_that_is_wrong_and_what_would_help()
         "m1    ✓      ✗ cordoned  ✗ master:NoSchedule  ✗ no label disk    ✗ 1 free    ✓ 8Gi       ✓ 0/110  -",
         "w1    ✓      ✓           ✓                    ✓                  ✗ 0.4 free  ✓ 8Gi       ✓ 1/110  -",
         "w2    ✓      ✓           ✓                    ✗ has disk=hdd     ✓ 4         ✓ 8Gi       ✓ 0/110  -",
-        "Would fit if:  w1 had 1.6 cpu more | orchestr8 label node w2 disk=ssd",
+        "Would fit if:  w1 had 1.6 more cpu | orchestr8 label node w2 disk=ssd",
     ]
 
 
@@ -49,7 +49,7 @@ def test_two_small_wrongs_are_told_together_and_many_are_not_a_hint() -> None:
         node("far", cordoned=True, cpu="1", memory="1Gi", ready=False),
         pod("web", cpu="2", memory="2Gi"),
     )
-    assert explain(store.view(), "default", "web", NOON).hints == ("orchestr8 uncordon near and near had 1 cpu more",)
+    assert explain(store.view(), "default", "web", NOON).hints == ("orchestr8 uncordon near and near had 1 more cpu",)
 
 
 def test_a_node_under_pressure_is_told_by_what_it_is_short_of() -> None:
@@ -62,7 +62,7 @@ def test_a_pod_for_one_node_gets_no_hint_about_others() -> None:
     only = NodeSelectorRequirement(key="metadata.name", operator="In", values=("full",))
     wanted = [NodeSelectorTerm(match_fields=(only,))]
     store = stored(node("full", cpu="1"), node("other"), pod("log", cpu="2", required=wanted))
-    assert explain(store.view(), "default", "log", NOON).hints == ("full had 1 cpu more",)
+    assert explain(store.view(), "default", "log", NOON).hints == ("full had 1 more cpu",)
 
 
 def test_a_bound_pod_is_rated_as_if_it_were_not_there_yet() -> None:
@@ -80,7 +80,7 @@ def test_gates_are_named() -> None:
     explanation = explain(store.view(), "default", "web", NOON)
     assert (explanation.state, explanation.headline) == (
         "Gated",
-        "held back by its scheduling gates: example.com/quota.",
+        "blocked by its scheduling gates: example.com/quota.",
     )
 
 

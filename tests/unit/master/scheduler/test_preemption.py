@@ -138,7 +138,7 @@ async def test_victims_end_and_the_room_is_kept_for_whom_it_is_made(autojump_clo
             "PreemptionByScheduler"
         ]
         assert get(store, "high").status.nominated_node_name == "a"
-        assert "pods of lower priority leave a for it" in (scheduled(store, "high").message or "")
+        assert "lower-priority pods on a are being preempted" in (scheduled(store, "high").message or "")
         assert "Preempted" in {event.reason for event in store.view().list(Event)}
         store.put(node("a", cpu="3"), pod("thief", cpu="1500m"))  # as soon as there is some room again
         await trio.sleep(1)
@@ -166,9 +166,9 @@ async def test_nobody_less_important_takes_what_becomes_free(autojump_clock: tri
 @pytest.mark.parametrize(
     ("waits", "line"),
     [
-        (HIGH, "Preemption:  a makes room by ending default/x"),
+        (HIGH, "Preemption:  default/x will be preempted on a"),
         (pod("high", cpu="1", priority=10, preempts=False), "Preemption:  none: its preemptionPolicy is Never"),
-        (pod("high", cpu="9", priority=10), "Preemption:  no node would have room without its pods of lower priority"),
+        (pod("high", cpu="9", priority=10), "Preemption:  preempting lower-priority pods would not help on any node"),
         (pod("high", cpu="1"), "Would fit if:"),
     ],
 )

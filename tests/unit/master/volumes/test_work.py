@@ -78,13 +78,13 @@ def test_a_move_whose_hold_has_ended_changes_nothing() -> None:
     made = world()
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
-    with pytest.raises(Conflict, match="not held until the end"):
+    with pytest.raises(Conflict, match="was lost before the move finished"):
         listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to)
 
 
 def test_what_is_in_use_is_not_touched() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), pod("done", "data", on="w1", phase="Succeeded"))
-    with pytest.raises(Conflict, match="in use by user: stop that first"):
+    with pytest.raises(Conflict, match="in use by user: stop the workload first"):
         listing.check_unused(made.view, bound_claim(made))
     made.put(pod("user", "data", on="w1", phase="Failed"))
     listing.check_unused(made.view, bound_claim(made))
@@ -94,15 +94,15 @@ def test_a_target_must_be_another_ready_node_with_room() -> None:
     made = world()
     bound = bound_claim(made)
     assert listing.check_target(made.view, bound, "w2").metadata.name == "w2"
-    with pytest.raises(BadRequest, match="are on node w1 already"):
+    with pytest.raises(BadRequest, match="is already on node w1"):
         listing.check_target(made.view, bound, "w1")
     with pytest.raises(NotFound):
         listing.check_target(made.view, bound, "w3")
     made.put(node("w2", "3Gi"))
-    with pytest.raises(BadRequest, match="no room"):
+    with pytest.raises(BadRequest, match="not have enough free space"):
         listing.check_target(made.view, bound, "w2")
     made.put(with_metadata(node("w2"), annotations={}))
-    with pytest.raises(BadRequest, match="keeps no volumes"):
+    with pytest.raises(BadRequest, match="does not support volumes"):
         listing.check_target(made.view, bound, "w2")
     silent = NodeCondition(type="Ready", status="Unknown")
     unready = msgspec.structs.replace(
@@ -121,7 +121,7 @@ def test_only_claims_whose_data_are_ours_can_be_asked_for() -> None:
     made.put(msgspec.structs.replace(claim("lone"), status=PersistentVolumeClaim().status))
     with pytest.raises(BadRequest, match="has no volume yet"):
         listing.find(made.view, "default", "lone")
-    with pytest.raises(BadRequest, match="use the tools of that storage"):
+    with pytest.raises(BadRequest, match="use the tools of its storage system"):
         listing.find(made.view, "default", "theirs")
     made.remove(made.view.get(Node, "", "w1"))
     with pytest.raises(BadRequest, match="no longer in the cluster"):

@@ -27,6 +27,6 @@ async def test_a_webhook_changes_the_pods_of_a_file_in_dry_runs(tmp_path):
         assert lines[0] == "deployment/web would be configured"
         assert lines[2].endswith("-* (2) waits - nowhere") and lines[3].endswith("-* starts - w1")
         assert lines[-2].startswith("would fit if: ") and "w1" in lines[-2]
-        assert lines[-1] == "2 pods would find no node, 1 pod would start. Nothing was changed."
+        assert lines[-1] == "2 pods would be unschedulable, 1 pod would start. Nothing was changed."
         assert (await two.cli("whatif", "add", "1", "deploy/web")).exit_code == 0
         assert 'nodes "w2" not found' in (await two.cli("whatif", "lose", "w1,w2")).stderr

@@ -64,7 +64,7 @@ async def test_a_drain_goes_as_foreseen_and_what_does_not_fit_has_a_remedy(live,
     waiting, bare = outcome["pods"][:2]
     assert "2 Insufficient cpu" in waiting["reason"]
     assert waiting["remedies"] and all("w1" not in each and "cpu" in each for each in waiting["remedies"])
-    assert (bare["name"], bare["reason"]) == ("bare", "no controller makes it again, so the drain needs --force")
+    assert (bare["name"], bare["reason"]) == ("bare", "no controller re-creates it, so the drain needs --force")
     assert [tuple(each.values()) for each in outcome["services"]] == [("default", "db", 1, 1), ("default", "web", 3, 2)]
     assert outcome["harmful"] and outcome["complete"] and not outcome["partial"]
     foreseen = live.foreseen(outcome)
@@ -208,7 +208,7 @@ async def test_the_answer_has_only_what_the_caller_may_read_and_write(live, auto
     own = await live.whatif("add", ANN, replicas=2, name="web")
     assert "hidden" not in json.dumps(own) and own["partial"]
     assert [(each["fate"], each["remedies"]) for each in own["pods"]] == [("waits", []), ("starts", [])]
-    assert own["summary"] == "1 pod would find no node, 1 pod would start"
+    assert own["summary"] == "1 pod would be unschedulable, 1 pod would start"
     for question in (
         {"action": "drain", "nodes": ["vault"]},
         {"action": "lose", "nodes": ["m1"]},
@@ -254,7 +254,7 @@ async def test_too_much_work_ends_with_a_part_of_the_answer_and_others_run_meanw
         nursery.start_soon(ask)
     await live.rest(1)
     assert [each.status for each in answers] == [429] + [200] * limits.WHATIF_PER_USER
-    assert not answers[-1].value["complete"] and "Ask for less" in answers[-1].value["notes"][0]
+    assert not answers[-1].value["complete"] and "is incomplete" in answers[-1].value["notes"][0]
 
 
 async def test_a_slow_question_ends_in_time_with_a_part_of_the_answer_and_holds_up_no_other_user(
@@ -278,4 +278,4 @@ async def test_a_slow_question_ends_in_time_with_a_part_of_the_answer_and_holds_
     assert (await live.whatif("apply", VIEWER, objects=[samples.config_map("a")]))["complete"] and not answers
     await live.rest(limits.WHATIF_SECONDS)
     (answer,) = answers
-    assert not answer["complete"] and answer["harmful"] and answer["pods"] and "Ask for less" in answer["notes"][0]
+    assert not answer["complete"] and answer["harmful"] and answer["pods"] and "is incomplete" in answer["notes"][0]

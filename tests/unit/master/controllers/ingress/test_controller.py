@@ -113,7 +113,7 @@ def test_a_change_of_the_rules_is_one_update_of_the_configuration_and_problems_a
     made = plan(settings(), changed, running("w1"), running("w2"), *NODES, *objects)
     (config,) = [write.obj for write in made.writes if isinstance(write, Update)]
     assert isinstance(config, Secret) and b"10.96.0.1" not in gzip.decompress(config.data["routes.tar.gz"])
-    assert [note.message for note in made.events] == ["there is no service shop/gone"]
+    assert [note.message for note in made.events] == ["service shop/gone does not exist"]
 
 
 def test_switched_off_again_everything_goes_but_the_ingresses() -> None:

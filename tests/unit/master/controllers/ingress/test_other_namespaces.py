@@ -127,7 +127,7 @@ def test_a_host_shows_certificates_of_its_own_namespace_alone(served) -> None:
         assert shown("thief.example.com") == "system:master:a-all"
         assert shown("bare.example.com") == "", "nobody's rather than somebody else's"
     problems = routing.ingress_routes(view).problems["thief/web-3"]
-    assert "shop.example.com belongs to an Ingress of another namespace, which is older" in problems
+    assert "shop.example.com belongs to an older Ingress in another namespace" in problems
 
 
 KEYS = {
@@ -182,7 +182,7 @@ def test_a_foreign_ingress_sets_neither_redirect_nor_default_of_a_host() -> None
     nobodys = of("other", ingress("rest", minute=2, defaultBackend=backend("gone:80")))
     h = plain_host(view_of(site("shop", "h.com"), of("thief", foreign), nobodys), "h.com")
     assert [rule.redirect for rule in h.rules] == [None, None]
-    assert h.default.backends[0].problem == "there is no service other/gone"
+    assert h.default.backends[0].problem == "service other/gone does not exist"
 
 
 @pytest.mark.parametrize(

@@ -150,7 +150,7 @@ def test_a_service_that_is_missing_answers_503_and_says_why(dialled) -> None:
     view = view_of(ingress("web", ("h.com", "Prefix", "/", "none:80"), ("h.com", "Prefix", "/b", "b:none")), B)
     assert dialled(view, "h.com", "/") == "503" == dialled(view, "h.com", "/b")
     problems = routing.ingress_routes(view).problems["shop/web"]
-    assert problems == ("there is no service shop/none", "service shop/b has no port none")
+    assert problems == ("service shop/none does not exist", "service shop/b has no port none")
 
 
 def test_a_service_without_an_address_is_its_ready_endpoints(dialled) -> None:

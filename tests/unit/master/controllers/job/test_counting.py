@@ -94,7 +94,7 @@ def test_each_pod_that_has_ended_is_counted_once(
     with pytest.MonkeyPatch.context() as patch:
         # So that also small plans are cut into transactions, between which a leader may be lost.
         patch.setattr(transactions, "GUARDED_WRITES", 2)
-        patch.setattr(job_status, "_PODS_AT_ONCE", 1)
+        patch.setattr(job_status, "_BATCH_PODS", 1)
         life = Life(
             seed, completions=completions, parallelism=parallelism, completionMode=mode, podReplacementPolicy=policy
         )

@@ -156,7 +156,7 @@ def test_preferences_stop_nobody() -> None:
             {"labels": OTHER},
             [web("w", "a", apart=[to(HOST, "db")])],
             "1 node(s) didn't satisfy existing pods anti-affinity rules",
-            f"kept away from {HOST}=a",
+            f"anti-affinity in {HOST}=a",
         ),
         (
             {"spread": [even(ZONE, min_domains=2)]},
