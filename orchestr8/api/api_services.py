@@ -1,4 +1,4 @@
-"""Define APIService: a group and version of the API, and who serves it. Source: the Kubernetes API reference."""
+"""APIService: an API group version and the server that provides it. Source: the Kubernetes API reference."""
 
 from __future__ import annotations
 
@@ -20,40 +20,40 @@ _VERSION_PRIORITY_MAX = 1_000
 
 
 class APIServiceReference(ApiStruct, frozen=True, kw_only=True):
-    """A ServiceReference names a Service with another API server behind it."""
+    """A ServiceReference identifies the Service in front of an extension API server."""
 
     name: Annotated[str | None, about("Name of the Service.")] = None
     namespace: Annotated[str | None, about("Namespace of the Service.")] = None
-    port: Annotated[Int32 | None, about("Port of the Service; 443 unless set.", zero_matters=True)] = None
+    port: Annotated[Int32 | None, about("Port of the Service. Defaults to 443.", zero_matters=True)] = None
 
 
 class APIServiceSpec(ApiStruct, frozen=True, kw_only=True):
     """APIServiceSpec describes a group and version of the API and the server behind it."""
 
-    ca_bundle: Annotated[bytes | None, about("PEM of the authorities whose certificates the server may show.")] = None
-    group: Annotated[str | None, about("The group.")] = None
-    group_priority_minimum: Annotated[int, about("Which group clients prefer; more is better.")] = always(0)
-    insecure_skip_tls_verify: Annotated[bool | None, about("Believe any certificate.")] = None
-    service: Annotated[APIServiceReference | None, about("The server; none: the cluster itself.")] = None
-    version: Annotated[str | None, about("The version.")] = None
-    version_priority: Annotated[int, about("Which version clients prefer; more is better.")] = always(0)
+    ca_bundle: Annotated[bytes | None, about("PEM CA bundle used to verify the server's certificate.")] = None
+    group: Annotated[str | None, about("Name of the API group.")] = None
+    group_priority_minimum: Annotated[int, about("Priority of the group; clients prefer higher values.")] = always(0)
+    insecure_skip_tls_verify: Annotated[bool | None, about("Skip verification of the server's certificate.")] = None
+    service: Annotated[APIServiceReference | None, about("Service of the server; unset for built-in APIs.")] = None
+    version: Annotated[str | None, about("Name of the API version.")] = None
+    version_priority: Annotated[int, about("Priority of the version; clients prefer higher values.")] = always(0)
 
 
 class APIServiceCondition(ApiStruct, frozen=True, kw_only=True):
     """APIServiceCondition describes one aspect of the state of an APIService."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition: Available.")] = always("")
 
 
 class APIServiceStatus(ApiStruct, frozen=True, kw_only=True):
-    """APIServiceStatus says whether the group and version can be used."""
+    """APIServiceStatus reports whether the API group version is available."""
 
     conditions: Annotated[
-        tuple[APIServiceCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
+        tuple[APIServiceCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
 
 
@@ -63,7 +63,7 @@ class APIService(Object, frozen=True, kw_only=True):
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("APIService")
     spec: Annotated[APIServiceSpec, about("Desired state.")] = empty(APIServiceSpec)
-    status: Annotated[APIServiceStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[APIServiceStatus, about("Observed state. Set by the system, not by users.")] = empty(
         APIServiceStatus
     )
 
@@ -131,7 +131,12 @@ KINDS: tuple[Kind, ...] = (
         defaults=default_api_service,
         name_syntax=syntax.path_segment,
         validate=check_api_service,
-        columns=(NAME, Column("Service", "Who serves it."), Column("Available", "Whether it can be used."), AGE),
+        columns=(
+            NAME,
+            Column("Service", "Service that provides the API, or Local."),
+            Column("Available", "Whether the API is available."),
+            AGE,
+        ),
         row=_api_service_row,
     ),
 )

@@ -1,4 +1,4 @@
-"""Separate what people write of an object from what the server and its controllers add. Pure."""
+"""Separate the user-written part of an object from the part that the server and controllers add. Pure."""
 
 from __future__ import annotations
 
@@ -14,22 +14,26 @@ _SERVER_METADATA = frozenset(
         *("managedFields", "resourceVersion", "selfLink", "uid"),
     }
 )
-_RECORDS = frozenset({DEPLOYMENT_REVISION, "kubectl.kubernetes.io/last-applied-configuration"})
+_SYSTEM_ANNOTATIONS = frozenset({DEPLOYMENT_REVISION, "kubectl.kubernetes.io/last-applied-configuration"})
 
 
 def authored_part(document: Document) -> Document:
-    """Return the object without its status, and without the metadata and annotations that programs keep."""
+    """Return the object without its status and without system-managed metadata and annotations."""
     metadata = {name: item for name, item in document["metadata"].items() if name not in _SERVER_METADATA}
-    annotations = {key: text for key, text in (metadata.pop("annotations", None) or {}).items() if key not in _RECORDS}
+    annotations = {
+        key: text for key, text in (metadata.pop("annotations", None) or {}).items() if key not in _SYSTEM_ANNOTATIONS
+    }
     if annotations:
         metadata["annotations"] = annotations
     return {**{name: item for name, item in document.items() if name != "status"}, "metadata": metadata}
 
 
 def with_server_part(authored: Document, stored: Document) -> Document:
-    """Return ``authored`` with all that ``authored_part`` leaves out of ``stored``."""
-    whole, theirs = authored_part(authored), stored["metadata"]
-    whole["metadata"] |= {name: item for name, item in theirs.items() if name in _SERVER_METADATA}
-    if records := {key: text for key, text in (theirs.get("annotations") or {}).items() if key in _RECORDS}:
-        whole["metadata"]["annotations"] = whole["metadata"].get("annotations", {}) | records
-    return whole | ({"status": stored["status"]} if "status" in stored else {})
+    """Return ``authored`` combined with everything that ``authored_part`` strips from ``stored``."""
+    combined, stored_metadata = authored_part(authored), stored["metadata"]
+    combined["metadata"] |= {name: item for name, item in stored_metadata.items() if name in _SERVER_METADATA}
+    if records := {
+        key: text for key, text in (stored_metadata.get("annotations") or {}).items() if key in _SYSTEM_ANNOTATIONS
+    }:
+        combined["metadata"]["annotations"] = combined["metadata"].get("annotations", {}) | records
+    return combined | ({"status": stored["status"]} if "status" in stored else {})

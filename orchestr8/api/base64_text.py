@@ -1,4 +1,4 @@
-"""Decode base64 as Go, and so Kubernetes, does: also in lines, as the program `base64` writes it."""
+"""Decode base64 as Go and Kubernetes do, accepting the line breaks that the `base64` command writes."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ _WITHOUT_LINE_ENDS = str.maketrans("", "", "\r\n")
 
 
 def in_one_line(value: Any) -> Any:
-    """Remove the line ends from a text. Other values are returned as they are, for validation to name."""
+    """Remove line breaks from a string. Return other values unchanged, so that validation can report them."""
     return value.translate(_WITHOUT_LINE_ENDS) if isinstance(value, str) else value
 
 
 def decode(text: str) -> bytes:
-    """Decode base64 that may be broken into lines. Raises ValueError."""
+    """Decode base64 that may contain line breaks. Raises ValueError."""
     return base64.b64decode(in_one_line(text), validate=True)

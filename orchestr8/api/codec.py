@@ -1,8 +1,8 @@
 """Convert objects to and from JSON and plain dicts.
 
-Two doors. ``decode`` is for what we wrote ourselves: typed decoding at full speed. ``read`` is for what others send: it
-follows Kubernetes' reading of JSON (null is absent, zero values of optional fields are absent, numbers may
-stand for quantities), names unknown fields, and turns type errors into BadRequest with a path such as
+There are two entry points. ``decode`` is fast typed decoding for data that we encoded ourselves. ``read`` is for client
+input: it interprets JSON as Kubernetes does (null and zero values of optional fields count as absent, and a number is
+accepted as a quantity), reports unknown fields, and turns type errors into BadRequest with a path such as
 ``spec.containers[0].ports[0].containerPort``.
 """
 
@@ -29,8 +29,16 @@ from orchestr8.api.type_errors import json_type_name, type_errors
 from orchestr8.errors import BadRequest
 from orchestr8.limits import FIELD_ERRORS, JSON_DEPTH
 
-# What null stands for in a map or a list: the empty value, as in Go. By the form, or by the type of a scalar.
-_NOTHING: dict[str, Any] = {"list": (), "object": {}, "map": {}, "string": "", "bytes": "", "integer": 0, "quantity": 0}
+# As in Go, null in a map or list decodes to the zero value. Keyed by shape form or scalar type.
+_ZERO_VALUES: dict[str, Any] = {
+    "list": (),
+    "object": {},
+    "map": {},
+    "string": "",
+    "bytes": "",
+    "integer": 0,
+    "quantity": 0,
+}
 _UTC_SECONDS_CHARS = len("2026-01-02T03:04:05Z")
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -46,12 +54,12 @@ def encode(obj: ApiStruct) -> bytes:
 
 
 def size(obj: ApiStruct) -> int:
-    """Return how many bytes ``encode`` would make of an object, without sorting anything."""
+    """Return the size in bytes of the encoded object, without the cost of sorting."""
     return len(_unsorted(obj))
 
 
 def field_sizes(obj: ApiStruct) -> dict[str, int]:
-    """Return how many bytes each top-level field of an object takes."""
+    """Return the encoded size in bytes of each top-level field."""
     return {name: len(value) for name, value in _members.decode(_unsorted(obj)).items()}
 
 
@@ -66,7 +74,7 @@ def decode(kind: str, data: bytes) -> Any:
 
 
 def to_builtins(obj: ApiStruct) -> dict[str, Any]:
-    """Convert an object to the plain dict that its JSON would load to. The caller may change it."""
+    """Convert an object to the plain dict that its JSON would parse to. The caller may modify the result."""
     value = msgspec.json.decode(encode(obj))
     assert isinstance(value, dict)
     return value
@@ -78,11 +86,11 @@ def from_builtins(kind: str, value: dict[str, Any]) -> Any:
 
 
 def read(kind: str, value: dict[str, Any], cls: type[ApiStruct] | None = None) -> tuple[Any, list[str]]:
-    """Convert JSON that somebody else sent to an object, and return the paths of fields that its kind does not have.
+    """Convert client-supplied JSON to an object, and also return the paths of unknown fields.
 
-    ``cls`` is the model, for a kind that is served in several forms. Raises NotFound when the kind is not served, and
-    BadRequest for another kind's body or for values of the wrong type. The latter lists everything that is wrong, so
-    that one attempt is enough to correct it.
+    ``cls`` selects the model for a kind that is served in several forms. Raises NotFound if the kind is not served, and
+    BadRequest if the body is of another kind or has values of the wrong type. The error lists all type errors, so the
+    user can fix them in one attempt.
     """
     cls = cls or class_of(kind)
     if not isinstance(value, dict):
@@ -96,13 +104,13 @@ def read(kind: str, value: dict[str, Any], cls: type[ApiStruct] | None = None) -
     try:
         return msgspec.convert(cleaned, cls), unknown
     except msgspec.ValidationError as error:
-        wrong = [*type_errors(cls, cleaned), *strict_errors(unknown, check_depth(value))]
+        problems = [*type_errors(cls, cleaned), *strict_errors(unknown, check_depth(value))]
         version = cls().api_version.rpartition("/")[2]  # type: ignore[attr-defined]
-        raise BadRequest(f'{kind} in version "{version}" cannot be handled as a {kind}: {joined(wrong)}') from error
+        raise BadRequest(f'{kind} in version "{version}" cannot be handled as a {kind}: {joined(problems)}') from error
 
 
 def read_metadata(value: Any) -> tuple[ObjectMeta, list[str]]:
-    """Read the metadata of a custom object as ``read`` reads whole objects."""
+    """Read the metadata of a custom object, by the same rules as ``read``."""
     unknown: list[str] = []
     cleaned = _clean_object(Object, {"metadata": value}, "", unknown)
     try:
@@ -112,33 +120,33 @@ def read_metadata(value: Any) -> tuple[ObjectMeta, list[str]]:
 
 
 def strict_errors(unknown: Iterable[str], duplicates: Iterable[str]) -> list[str]:
-    """Word unknown fields and duplicate keys as Kubernetes does for strict field validation."""
+    """Format unknown fields and duplicate keys as Kubernetes' strict field validation does."""
     return [f'unknown field "{path}"' for path in unknown] + [f'duplicate field "{path}"' for path in duplicates]
 
 
 def joined(errors: list[str]) -> str:
-    """Join the messages on one line, up to the number that one answer may list."""
+    """Join the messages into one line, truncated to the maximum number of errors per response."""
     more = len(errors) - FIELD_ERRORS
     return ", ".join(errors[:FIELD_ERRORS]) + (f", and {more} more" if more > 0 else "")
 
 
 def class_of(kind: str) -> type[ApiStruct]:
-    """Return the model of a kind, of a subresource's body, or of an object that only nodes get. Raises NotFound."""
+    """Return the model of a kind, a subresource body or a node-only object. Raises NotFound."""
     return kinds.BODIES.get(kind) or kinds.NODE_OBJECTS.get(kind) or kinds.by_name(kind).cls
 
 
 def load_json(data: bytes) -> tuple[Any, list[str]]:
-    """Parse a JSON text and return its value and the paths of duplicate keys, of which the last one counts.
+    """Parse JSON and return its value and the paths of duplicate keys. The last duplicate wins.
 
-    Raises BadRequest for text that is not JSON, is nested too deeply, or holds NaN or infinities.
+    Raises BadRequest if the text is not JSON, is nested too deeply, or contains NaN or infinity.
     """
     try:
         text = data.decode()
         if text.startswith("\ufeff"):
-            raise ValueError("it begins with a byte-order mark")
+            raise ValueError("it starts with a byte-order mark")
         value = _text_decoder().decode(text)
         if "\\u" in text:
-            msgspec.json.encode(value)  # half a surrogate pair cannot be written again
+            msgspec.json.encode(value)  # rejects lone surrogates, which could not be encoded later
     except UnicodeError as error:
         raise BadRequest(f"the body is not valid UTF-8 text: {error}") from error
     except RecursionError as error:
@@ -149,9 +157,9 @@ def load_json(data: bytes) -> tuple[Any, list[str]]:
 
 
 def check_depth(value: Any) -> list[str]:
-    """Return the paths of the keys that were given twice.
+    """Check the nesting depth and return the paths of duplicate keys.
 
-    Raises BadRequest for a value that is nested deeper than ``JSON_DEPTH``.
+    Raises BadRequest if the value is nested deeper than ``JSON_DEPTH``.
     """
     duplicates: list[str] = []
     _check_nesting(value, "", 1, duplicates)
@@ -159,13 +167,13 @@ def check_depth(value: Any) -> list[str]:
 
 
 def object_from_pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Make an object of its keys and values. It remembers which keys were given twice."""
+    """Build a dict from key-value pairs, recording any duplicate keys."""
     value = dict(pairs)
     if len(value) == len(pairs):
         return value
-    repeated = _Repeated(value)
+    repeated = _ObjectWithDuplicates(value)
     keys: set[str] = set()
-    repeated.keys_twice = sorted({key for key, _ in pairs if key in keys or keys.add(key)})  # type: ignore[func-returns-value]
+    repeated.duplicate_keys = sorted({key for key, _ in pairs if key in keys or keys.add(key)})  # type: ignore[func-returns-value]
     return repeated
 
 
@@ -173,13 +181,13 @@ def object_from_pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _check_kind(kind: str, cls: type[ApiStruct], value: dict[str, Any]) -> None:
-    if kind == "DeleteOptions":  # clients send it under the group of what they delete
+    if kind == "DeleteOptions":  # clients send it with the API group of the object being deleted
         return
     expected = cls()
     for name, attribute in (("kind", "kind"), ("apiVersion", "api_version")):
         actual, required = value.get(name), getattr(expected, attribute)
         if actual and actual != required:
-            raise BadRequest(f"{name}: the body says {str(actual)[:100]!r}, expected {required!r}")
+            raise BadRequest(f"{name}: the body has {str(actual)[:100]!r}, expected {required!r}")
 
 
 def _clean_object(cls: type[ApiStruct], value: dict[str, Any], path: str, unknown: list[str]) -> dict[str, Any]:
@@ -188,7 +196,7 @@ def _clean_object(cls: type[ApiStruct], value: dict[str, Any], path: str, unknow
     for name, item in value.items():
         field = fields.get(name)
         if field is not None and type(item) is str and item and field.shape.scalar == "string" and not field.shape.raw:
-            cleaned[name] = item  # most values are such
+            cleaned[name] = item  # fast path for the most common case
             continue
         field_path = f"{path}.{name}" if path else str(name)
         if field is None:
@@ -199,7 +207,7 @@ def _clean_object(cls: type[ApiStruct], value: dict[str, Any], path: str, unknow
 
 
 def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
-    """Return ``value`` cleaned along ``shape``. Values of a wrong type are left for the typed conversion to refuse."""
+    """Normalise ``value`` according to ``shape``. The typed conversion later rejects values of the wrong type."""
     if shape.form == "object" and isinstance(value, dict):
         assert shape.cls is not None
         return _clean_object(shape.cls, value, path, unknown)
@@ -212,7 +220,7 @@ def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
         assert shape.item is not None
         return {key: _clean_item(shape.item, item, f"{path}.{key}", unknown) for key, item in value.items()}
     if shape.form == "scalar" and shape.scalar == "time":
-        return _in_utc(value, shape.micro)
+        return _to_utc(value, shape.micro)
     if shape.form == "scalar" and shape.scalar == "quantity":
         return _quantity_text(value)
     if shape.form == "scalar" and shape.scalar == "bytes":
@@ -222,11 +230,11 @@ def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
 
 def _clean_item(shape: Shape, item: Any, path: str, unknown: list[str]) -> Any:
     if item is None:
-        item = _NOTHING.get(shape.scalar if shape.form == "scalar" else shape.form)
+        item = _ZERO_VALUES.get(shape.scalar if shape.form == "scalar" else shape.form)
     return _clean(shape, item, path, unknown)
 
 
-def _in_utc(value: Any, has_microseconds: bool) -> Any:
+def _to_utc(value: Any, has_microseconds: bool) -> Any:
     """Return a time as Kubernetes stores it: in UTC, and in whole seconds unless the field has microseconds."""
     if not isinstance(value, str) or (value.endswith("Z") and (has_microseconds or len(value) == _UTC_SECONDS_CHARS)):
         return value
@@ -251,7 +259,7 @@ def _is_absent(field: FieldInfo, value: Any) -> bool:
 
 
 def _quantity_text(value: Any) -> Any:
-    """Return a quantity's canonical text, also for a number. What is no quantity stays for validation to name."""
+    """Return the canonical text of a quantity or number. Leave invalid values for validation to report."""
     if isinstance(value, bool):
         return value
     if isinstance(value, int | float):
@@ -268,13 +276,13 @@ def _unsorted(obj: ApiStruct) -> bytes:
 # -- JSON text -------------------------------------------------------------------------------------
 
 
-class _Repeated(dict[str, Any]):
-    """Hold a JSON object whose text names some keys more than once."""
+class _ObjectWithDuplicates(dict[str, Any]):
+    """A JSON object whose source text had duplicate keys."""
 
-    keys_twice: list[str]
+    duplicate_keys: list[str]
 
 
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is not a JSON value")
 
 
@@ -289,8 +297,8 @@ def _check_nesting(value: Any, path: str, depth: int, duplicates: list[str]) -> 
     if depth > JSON_DEPTH + 1:
         raise BadRequest(f"{path[:200]}: nested deeper than {JSON_DEPTH} levels")
     if isinstance(value, dict):
-        if isinstance(value, _Repeated):
-            duplicates += [f"{path}.{key}" if path else key for key in value.keys_twice]
+        if isinstance(value, _ObjectWithDuplicates):
+            duplicates += [f"{path}.{key}" if path else key for key in value.duplicate_keys]
         for key, item in value.items():
             if isinstance(item, dict | list):
                 _check_nesting(item, f"{path}.{key}" if path else key, depth + 1, duplicates)
@@ -303,7 +311,7 @@ def _check_nesting(value: Any, path: str, depth: int, duplicates: list[str]) -> 
 @cache
 def _text_decoder() -> json.JSONDecoder:
     return json.JSONDecoder(
-        object_pairs_hook=object_from_pairs, parse_constant=_refuse_constant, parse_float=_finite_float
+        object_pairs_hook=object_from_pairs, parse_constant=_reject_constant, parse_float=_finite_float
     )
 
 
@@ -313,12 +321,14 @@ def _decoder(cls: type[ApiStruct]) -> msgspec.json.Decoder[Any]:
 
 
 def _with_six_digits(obj: Lease | Event) -> Lease | Event:
-    """Write the micro times with all six digits: Go's clients insist on them, and a zero fraction would lose them."""
-    below = "spec" if isinstance(obj, Lease) else "series"
-    holder: ApiStruct | None = getattr(obj, below)
+    """Write MicroTime values with all six digits. Go clients require them, and msgspec omits a zero fraction."""
+    field_name = "spec" if isinstance(obj, Lease) else "series"
+    holder: ApiStruct | None = getattr(obj, field_name)
     whole = _expand_micro_times(holder) if holder is not None else None
     whole_obj: ApiStruct = _expand_micro_times(obj) if isinstance(obj, Event) else obj
-    return cast(Lease | Event, whole_obj if whole is holder else msgspec.structs.replace(whole_obj, **{below: whole}))
+    return cast(
+        Lease | Event, whole_obj if whole is holder else msgspec.structs.replace(whole_obj, **{field_name: whole})
+    )
 
 
 def _expand_micro_times(holder: ApiStruct) -> ApiStruct:

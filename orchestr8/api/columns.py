@@ -1,4 +1,4 @@
-"""Define a table's columns and cells, and how times, labels and lists are written in them."""
+"""Table columns and cells, and formatting of the times, labels and lists in them."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
 Cell = str | int
 NONE = "<none>"
-_SHOWN_AT_MOST = 3
+_MAX_ITEMS_SHOWN = 3
 
 
 class Column(msgspec.Struct, frozen=True):
-    """Describe a table's column.
+    """A table column.
 
-    ``type`` and ``format`` are OpenAPI's; a column of ``priority`` 0 is always shown, one of priority 1 only in wide
-    output.
+    ``type`` and ``format`` are OpenAPI terms. A column with ``priority`` 0 is always shown; priority 1 is shown only in
+    wide output.
     """
 
     name: str
@@ -74,13 +74,13 @@ def template_cells(template: PodTemplateSpec) -> list[Cell]:
 
 
 NAME = Column("Name", "Name of the object, unique in its namespace.", format="name")
-AGE = Column("Age", "Time since the object was made.")
+AGE = Column("Age", "Time since the object was created.")
 TEMPLATE = (
     Column("Containers", "Names of the containers in the template.", priority=1),
     Column("Images", "Images of the containers in the template.", priority=1),
-    Column("Selector", "Labels by which pods are found.", priority=1),
+    Column("Selector", "Label selector for the pods.", priority=1),
 )
-CREATED_AT = Column("Created At", "When the object was made.", "date")
+CREATED_AT = Column("Created At", "Time at which the object was created.", "date")
 
 
 def name_and_age(obj: Object, now: dt.datetime) -> list[Cell]:
@@ -99,9 +99,9 @@ def labels_text(labels: Mapping[str, str]) -> str:
 
 
 def first_few(items: Iterable[str], nothing: str) -> str:
-    """Join the first few items and say how many more there are."""
+    """Join the first few items and append the number of remaining items."""
     listed = list(items)
-    shown = ",".join(listed[:_SHOWN_AT_MOST])
-    if len(listed) > _SHOWN_AT_MOST:
-        return f"{shown} + {len(listed) - _SHOWN_AT_MOST} more..."
+    shown = ",".join(listed[:_MAX_ITEMS_SHOWN])
+    if len(listed) > _MAX_ITEMS_SHOWN:
+        return f"{shown} + {len(listed) - _MAX_ITEMS_SHOWN} more..."
     return shown or nothing

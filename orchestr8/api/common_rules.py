@@ -1,4 +1,4 @@
-"""Check what many kinds have alike: texts of some syntax, amounts, bounded lists, conditions, fields that stay."""
+"""Validation helpers shared by many kinds: string syntax, quantities, list sizes, conditions and immutability."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _REASON = re.compile(r"[A-Za-z](?:[A-Za-z0-9_,:]*[A-Za-z0-9_])?")
 
 
 def check_text(errors: FieldErrors, path: str, text: str | None, check: Syntax, *, optional: bool = False) -> None:
-    """Check a text's syntax. It must be set unless it is ``optional``."""
+    """Check the syntax of a string, which is required unless ``optional`` is set."""
     if not text:
         if not optional:
             errors.required(path)
@@ -40,7 +40,7 @@ def check_count(errors: FieldErrors, path: str, items: Sized, most: int) -> None
 
 
 def numbered(errors: FieldErrors, path: str, items: Sequence[T], most: int | None = None) -> Iterator[tuple[str, T]]:
-    """Yield each item with its path. Of a list with more than ``most`` items only that is reported."""
+    """Yield each item with its path. If there are more than ``most`` items, report that and yield nothing."""
     if most is not None and len(items) > most:
         errors.too_many(path, len(items), most)
     else:
@@ -48,14 +48,14 @@ def numbered(errors: FieldErrors, path: str, items: Sequence[T], most: int | Non
 
 
 def check_unique(errors: FieldErrors, path: str, value: Hashable, seen: set[Any]) -> None:
-    """Report a value that is in ``seen``, and add it there."""
+    """Report the value as a duplicate if it is in ``seen``, then add it to ``seen``."""
     if value in seen:
         errors.duplicate(path, value)
     seen.add(value)
 
 
 def check_unchanged(errors: FieldErrors, fields: Mapping[str, tuple[Any, Any]]) -> None:
-    """Report each field, given by its path, whose values before and after differ."""
+    """Report changes to immutable fields. ``fields`` maps each path to its old and new value."""
     for path, (before, after) in fields.items():
         if before != after:
             errors.invalid(path, after, "field is immutable")
@@ -74,9 +74,9 @@ def check_conditions(errors: FieldErrors, path: str, conditions: Sequence[Condit
 
 
 def driver_name(text: str) -> str:
-    """Check the name of a storage or device driver: a short subdomain that may have capitals."""
+    """Check the name of a storage or device driver: a short subdomain that may contain upper case letters."""
     return "must be no more than 63 characters" if len(text) > 63 else syntax.subdomain(text.lower())
 
 
 def _reason(text: str) -> str:
-    return "" if _REASON.fullmatch(text) else "must be one word that begins with a letter (such as 'TimedOut')"
+    return "" if _REASON.fullmatch(text) else "must be a single word that starts with a letter (such as 'TimedOut')"

@@ -1,4 +1,4 @@
-"""Define Namespace, ConfigMap, Secret and ServiceAccount. Source: the Kubernetes API reference."""
+"""Namespace, ConfigMap, Secret and ServiceAccount. Source: the Kubernetes API reference."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ class NamespaceCondition(ApiStruct, frozen=True, kw_only=True):
 
     type: Annotated[str, about("Type of the condition.")] = always("")
     status: Annotated[str, about("True, False or Unknown.")] = always("")
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class NamespaceStatus(ApiStruct, frozen=True, kw_only=True):
-    """NamespaceStatus says whether a namespace is in use or being deleted."""
+    """NamespaceStatus reports whether a namespace is active or being deleted."""
 
     conditions: Annotated[
-        tuple[NamespaceCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
+        tuple[NamespaceCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
     phase: Annotated[str | None, about("Active or Terminating.")] = None
 
@@ -57,22 +57,22 @@ class Namespace(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("Namespace")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[NamespaceSpec, about("Desired state.")] = empty(NamespaceSpec)
-    status: Annotated[NamespaceStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[NamespaceStatus, about("Observed state. Set by the system, not by users.")] = empty(
         NamespaceStatus
     )
 
 
 class ConfigMap(Object, frozen=True, kw_only=True):
-    """A ConfigMap holds configuration for pods, as text or bytes by key."""
+    """A ConfigMap holds configuration for pods as key-value pairs of text or binary data."""
 
     api_version: str = always("v1")
     kind: str = always("ConfigMap")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    binary_data: Annotated[dict[str, bytes], about("Bytes by key, in base64.")] = {}
-    data: Annotated[dict[str, str], about("Texts by key.")] = {}
-    immutable: Annotated[bool | None, about("Whether the data may never change again.", zero_matters=True)] = None
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    binary_data: Annotated[dict[str, bytes], about("Binary values by key, base64-encoded.")] = {}
+    data: Annotated[dict[str, str], about("Text values by key.")] = {}
+    immutable: Annotated[bool | None, about("If true, the data can no longer be changed.", zero_matters=True)] = None
 
 
 class Secret(Object, frozen=True, kw_only=True):
@@ -80,11 +80,11 @@ class Secret(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("Secret")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    data: Annotated[dict[str, bytes], about("Bytes by key, in base64.")] = {}
-    immutable: Annotated[bool | None, about("Whether the data may never change again.", zero_matters=True)] = None
-    string_data: Annotated[dict[str, str], about("Texts by key, for writing only; they end up in data.")] = {}
-    type: Annotated[str | None, about("What the data is for; Opaque unless set.")] = None
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    data: Annotated[dict[str, bytes], about("Values by key, base64-encoded.")] = {}
+    immutable: Annotated[bool | None, about("If true, the data can no longer be changed.", zero_matters=True)] = None
+    string_data: Annotated[dict[str, str], about("Plain-text values by key. Write-only: merged into data.")] = {}
+    type: Annotated[str | None, about("Type of the secret data. Defaults to Opaque.")] = None
 
 
 class ServiceAccount(Object, frozen=True, kw_only=True):
@@ -92,12 +92,12 @@ class ServiceAccount(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("ServiceAccount")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     automount_service_account_token: Annotated[
-        bool | None, about("Whether a token is put into the pod.", zero_matters=True)
+        bool | None, about("Whether an API token is mounted into pods automatically.", zero_matters=True)
     ] = None
     image_pull_secrets: Annotated[
-        tuple[LocalObjectReference, ...], about("Secrets with credentials of registries.")
+        tuple[LocalObjectReference, ...], about("Secrets with registry credentials for pulling images.")
     ] = ()
     secrets: Annotated[
         tuple[ObjectReference, ...], about("Secrets that pods of this account may use.", merge_key="name")
@@ -119,7 +119,7 @@ def default_namespace(namespace: Namespace) -> Namespace:
 
 
 def default_secret(secret: Secret) -> Secret:
-    """Fill in a Secret's defaults. ``stringData`` is only a way to write: its entries replace those of ``data``."""
+    """Apply a Secret's defaults. ``stringData`` is write-only: its entries overwrite those of ``data``."""
     secret = fill(secret, type="Opaque")
     if not secret.string_data:
         return secret
@@ -128,7 +128,7 @@ def default_secret(secret: Secret) -> Secret:
 
 
 DATA_BYTES = 1024 * 1024
-# What each built-in type of Secret must hold.
+# Required keys for each built-in Secret type.
 _SECRET_KEYS: dict[str, tuple[str, ...]] = {
     DOCKER_CFG_SECRET: (".dockercfg",),
     DOCKER_CONFIG_JSON_SECRET: (".dockerconfigjson",),
@@ -145,7 +145,7 @@ def check_config_map(errors: FieldErrors, config_map: ConfigMap) -> None:
         errors.invalid(f"binaryData.{key}", key, "duplicate of key present in data")
     size = sum(len(text.encode()) for text in config_map.data.values())
     if size + sum(map(len, config_map.binary_data.values())) > DATA_BYTES:
-        errors.too_long("[]", DATA_BYTES)  # how Kubernetes names the whole object
+        errors.too_long("[]", DATA_BYTES)  # Kubernetes' path for the whole object
 
 
 def check_config_map_update(errors: FieldErrors, old: ConfigMap, new: ConfigMap) -> None:
@@ -244,7 +244,7 @@ KINDS: tuple[Kind, ...] = (
         defaults=default_namespace,
         name_syntax=syntax.label,
         validate=check_namespace,
-        columns=(NAME, Column("Status", "Active, or Terminating while it is emptied."), AGE),
+        columns=(NAME, Column("Status", "Active, or Terminating while its contents are being deleted."), AGE),
         row=_namespace_row,
     ),
     Kind(
@@ -263,7 +263,7 @@ KINDS: tuple[Kind, ...] = (
         defaults=default_secret,
         validate=check_secret,
         validate_update=check_secret_update,
-        columns=(NAME, Column("Type", "What the entries are for."), Column("Data", "Number of entries."), AGE),
+        columns=(NAME, Column("Type", "Type of the secret data."), Column("Data", "Number of entries."), AGE),
         row=_secret_row,
     ),
     Kind(

@@ -1,4 +1,4 @@
-"""Cache what pure functions compute of objects: many pods come of one template and have the same content."""
+"""Cache the results of pure functions by object content, since pods from one template have identical specs."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from orchestr8.api.fields import ApiStruct
 N = TypeVar("N", bound=ApiStruct)
 R = TypeVar("R")
 
-_MOST = 512  # answers of each function
-_BYTES_MAX = 8 * 1024  # a longer object is seldom one of many
+_CACHE_SIZE = 512  # results per function
+_BYTES_MAX = 8 * 1024  # larger objects rarely repeat
 _content = LastStruct().encode
 
 
-class _Same:
-    """Wrap an object so that it equals every object of equal content."""
+class _ContentKey:
+    """Cache key that compares objects by content."""
 
     __slots__ = ("struct", "text")
 
@@ -30,19 +30,19 @@ class _Same:
         return hash(self.text)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Same) and self.text == other.text and type(self.struct) is type(other.struct)
+        return isinstance(other, _ContentKey) and self.text == other.text and type(self.struct) is type(other.struct)
 
 
 def cached_by_content(function: Callable[[N], R]) -> Callable[[N], R]:
-    """Cache the results of ``function`` by the content of its argument. Results are shared: nobody may change them."""
+    """Cache the results of ``function`` by the content of its argument. Callers must not mutate the results."""
 
-    @lru_cache(_MOST)
-    def answer(same: _Same) -> R:
-        return function(same.struct)  # type: ignore[arg-type]
+    @lru_cache(_CACHE_SIZE)
+    def compute(key: _ContentKey) -> R:
+        return function(key.struct)  # type: ignore[arg-type]
 
     @wraps(function)
-    def ask(struct: N) -> R:
+    def wrapper(struct: N) -> R:
         text = _content(struct)
-        return answer(_Same(struct, text)) if len(text) <= _BYTES_MAX else function(struct)
+        return compute(_ContentKey(struct, text)) if len(text) <= _BYTES_MAX else function(struct)
 
-    return ask
+    return wrapper

@@ -1,6 +1,6 @@
-"""Fill in what an object leaves out: the defaults of its kind, and what the server assigned to it before.
+"""Fill in omitted fields from the kind's defaults and from values that the server assigned earlier.
 
-Defaults are applied to every object that a client sends, before validation. Applying them twice changes nothing more.
+Defaults are applied to every object that a client sends, before validation. Defaulting is idempotent.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Decide what a DELETE does to an object: it goes at once, or is marked and somebody else finishes the deletion.
+"""Decide whether a DELETE removes an object immediately or only marks it for deletion.
 
-Somebody else is: whoever holds a finalizer; the node's agent for a pod that is bound to a node and has not ended; the
-namespace controller for a namespace. Source: the Kubernetes pages "Finalizers" and "Pod Lifecycle".
+A marked object is removed later: by the owners of its finalizers, by the node's agent for a bound pod that has not
+finished, or by the namespace controller for a namespace. Source: the Kubernetes pages "Finalizers" and "Pod Lifecycle".
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ DEFAULT_GRACE_SECONDS = 30
 
 
 class RemoveNow(msgspec.Struct, frozen=True):
-    """Say that the object leaves the store at once."""
+    """Decision to remove the object from the store immediately."""
 
 
 class MarkedForDeletion(msgspec.Struct, frozen=True):
-    """Say that the object stays with ``deletionTimestamp`` set.
+    """Decision to keep the object with ``deletionTimestamp`` set.
 
-    ``obj`` is the object to write; it may equal the stored one.
+    ``obj`` is the object to write; it may equal the stored object.
     """
 
     obj: Any
@@ -46,7 +46,7 @@ def delete(obj: Object, options: DeleteOptions, now: dt.datetime) -> RemoveNow |
     _check_preconditions(obj, options)
     finalizers = _finalizers(obj, options)
     if isinstance(obj, CustomResourceDefinition) and obj.metadata.deletion_timestamp is None:
-        finalizers = tuple(dict.fromkeys((*finalizers, CLEANUP_FINALIZER)))  # its objects go first
+        finalizers = tuple(dict.fromkeys((*finalizers, CLEANUP_FINALIZER)))  # its objects are deleted first
     grace_seconds = _grace_seconds(obj, options)
     held = bool(finalizers) or (isinstance(obj, Namespace) and bool(obj.spec.finalizers))
     if not held and grace_seconds == 0:
@@ -59,10 +59,10 @@ def delete(obj: Object, options: DeleteOptions, now: dt.datetime) -> RemoveNow |
 
 
 def mark(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:
-    """Return the object marked for deletion, with so many seconds to end. One that is marked only gets less time."""
+    """Return the object marked for deletion. If it is already marked, its grace period can only be shortened."""
     meta = obj.metadata
     if meta.deletion_timestamp is not None:
-        return _shortened(obj, grace_seconds, now)
+        return _shorten_grace_period(obj, grace_seconds, now)
     return with_metadata(
         obj,
         deletion_timestamp=now.replace(microsecond=0) + dt.timedelta(seconds=grace_seconds),
@@ -72,13 +72,13 @@ def mark(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:
 
 
 def orphans_by_default(obj: Object, options: DeleteOptions) -> bool:
-    """Return whether a client's DELETE leaves the object's pods behind although it does not say so.
+    """Return whether a DELETE without a propagation policy orphans the object's pods.
 
-    Kubernetes keeps this for its two oldest workloads. kubectl and our command line always name a policy.
+    Kubernetes keeps this legacy default for its two oldest workloads. kubectl and our CLI always specify a policy.
     """
-    says_nothing = options.propagation_policy is None and options.orphan_dependents is None
+    has_no_policy = options.propagation_policy is None and options.orphan_dependents is None
     is_first = obj.metadata.deletion_timestamp is None and FOREGROUND_FINALIZER not in obj.metadata.finalizers
-    return says_nothing and is_first and isinstance(obj, Job | ReplicationController)
+    return has_no_policy and is_first and isinstance(obj, Job | ReplicationController)
 
 
 def is_finished(obj: Object) -> bool:
@@ -108,11 +108,11 @@ def _check_preconditions(obj: Object, options: DeleteOptions) -> None:
         return
     meta = obj.metadata
     if preconditions.uid is not None and preconditions.uid != meta.uid:
-        raise Conflict(f"the uid in the precondition ({preconditions.uid}) is not the object's ({meta.uid})")
+        raise Conflict(f"the uid in the precondition ({preconditions.uid}) does not match the object's ({meta.uid})")
     if preconditions.resource_version is not None and preconditions.resource_version != meta.resource_version:
         raise Conflict(
-            f"the resourceVersion in the precondition ({preconditions.resource_version}) is not the object's"
-            f" ({meta.resource_version})"
+            f"the resourceVersion in the precondition ({preconditions.resource_version}) does not match the object's "
+            f"({meta.resource_version})"
         )
 
 
@@ -129,9 +129,9 @@ def _finalizers(obj: Object, options: DeleteOptions) -> tuple[str, ...]:
 
 
 def _grace_seconds(obj: Object, options: DeleteOptions) -> int:
-    """Return the seconds that the object has to end.
+    """Return the grace period in seconds.
 
-    Only a pod has a grace period; a pod that is on no node, or has ended, has nothing to stop.
+    Only pods have one, and an unscheduled or finished pod has nothing to stop.
     """
     if not isinstance(obj, Pod):
         return 0
@@ -142,8 +142,8 @@ def _grace_seconds(obj: Object, options: DeleteOptions) -> int:
     return min(seconds, SECONDS_MAX) if seconds >= 0 else 1
 
 
-def _shortened(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:
-    """Move the deadline of a marked object. A second DELETE may only bring it nearer."""
+def _shorten_grace_period(obj: Object, grace_seconds: int, now: dt.datetime) -> Object:
+    """Update the deadline of a marked object. A second DELETE can only bring it forward."""
     current = obj.metadata.deletion_grace_period_seconds or 0
     if grace_seconds >= current:
         return obj

@@ -15,31 +15,31 @@ _HIDDEN = "***"
 
 
 def masked(before: Document | None, after: Document | None) -> tuple[Document | None, Document | None]:
-    """Return both versions; of a Secret with marks for its values, which show only whether they change."""
+    """Return both versions, with Secret values replaced by markers that only show whether they changed."""
     if all(each is None or (each.get("apiVersion"), each.get("kind")) != ("v1", "Secret") for each in (before, after)):
         return before, after
     values = [(document or {}).get("data") or {} for document in (before, after)]
 
-    def with_marks(document: Document | None, changed: str) -> Document | None:
+    def mask_values(document: Document | None, changed: str) -> Document | None:
         if document is None or not document.get("data"):
             return document
-        marks = {
+        markers = {
             key: _HIDDEN if all(each.get(key, value) == value for each in values) else f"{_HIDDEN} ({changed})"
             for key, value in document["data"].items()
         }
-        return {**document, "data": marks}
+        return {**document, "data": markers}
 
-    return with_marks(before, "before"), with_marks(after, "after")
+    return mask_values(before, "before"), mask_values(after, "after")
 
 
 def as_texts(before: Document | None, after: Document | None) -> tuple[str, str]:
-    """Return what people wrote of both versions as YAML, to compare line by line. None becomes ""."""
+    """Return the user-written part of both versions as YAML, for a line diff. None becomes ""."""
     old, new = _comparable(before, after)
     return yaml_values.dump(old) if old else "", yaml_values.dump(new) if new else ""
 
 
 def summary(before: Document, after: Document) -> str:
-    """Name the first fields that differ in one line, such as ``spec.replicas: 2 → 3``."""
+    """Summarise the first few changed fields in one line, such as ``spec.replicas: 2 → 3``."""
     changes = list(_changes("", *_comparable(before, after)))
     more = len(changes) - _NAMED_FIELDS
     return "; ".join(changes[:_NAMED_FIELDS]) + (f"; and {more} more" if more > 0 else "")
@@ -65,7 +65,7 @@ def _changes(path: str, before: Any, after: Any) -> Iterator[str]:
 
 
 def _members(value: Any) -> dict[str, Any] | None:
-    """Return the parts of a mapping, or of a list whose items have names, by their step in a path; else None."""
+    """Return the children of a mapping or a list of named items, keyed by path step. Otherwise return None."""
     if value is None:
         return {}
     if isinstance(value, dict):
@@ -77,6 +77,6 @@ def _members(value: Any) -> dict[str, Any] | None:
 
 
 def _short(value: Any) -> str:
-    """Return a value as it fits into a line, or "" if it does not or is hidden."""
+    """Format a value for a one-line summary, or return "" if it is too long or masked."""
     text = value if isinstance(value, str) and value else json.dumps(value, ensure_ascii=False)
     return text if len(text) <= _VALUE_CHARS and "\n" not in text and not text.startswith(_HIDDEN) else ""

@@ -1,4 +1,4 @@
-"""Parse durations as Kubernetes' configuration writes them: "30s", "1m30s", "1.5h". Source: Go's ParseDuration."""
+"""Parse durations in Kubernetes' syntax: "30s", "1m30s", "1.5h". Source: Go's ParseDuration."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _PART = re.compile(r"(\d{1,9}(?:\.\d{0,9})?)(h|ms|m|s)")
 
 
 def parse_seconds(text: str) -> float:
-    """Parse a duration and return its seconds. Raises ValueError that says what a duration looks like."""
+    """Parse a duration and return it in seconds. Raises ValueError with an example of the syntax."""
     if text == "0":
         return 0.0
     parts = _PART.findall(text)

@@ -1,7 +1,7 @@
-"""Define Event: what happened to an object, for people. Source: the Kubernetes API reference, "Event".
+"""Event: a human-readable record of something that happened to an object. Source: the Kubernetes API reference.
 
-They are served in two groups. The newer one has other names for some fields and no other content, so that one model is
-the other with those names.
+Events are served in two API groups. The newer group only renames some fields, so its model is a subclass with different
+JSON names.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from orchestr8.api.shape import fields_of
 
 
 class EventSource(ApiStruct, frozen=True, kw_only=True):
-    """EventSource names the program that reported an event and its node."""
+    """EventSource identifies the component that reported an event, and its node."""
 
-    component: Annotated[str | None, about("Name of the program.")] = None
-    host: Annotated[str | None, about("Node it runs on.")] = None
+    component: Annotated[str | None, about("Name of the component.")] = None
+    host: Annotated[str | None, about("Node that the component runs on.")] = None
 
 
 class EventSeries(ApiStruct, frozen=True, kw_only=True):
-    """An EventSeries counts an event that keeps happening."""
+    """An EventSeries counts the occurrences of a recurring event."""
 
-    count: Annotated[Int32, about("How often it happened.")] = always(0)
-    last_observed_time: Annotated[MicroTime | None, about("When it happened last.")] = None
+    count: Annotated[Int32, about("Number of occurrences.")] = always(0)
+    last_observed_time: Annotated[MicroTime | None, about("Time of the latest occurrence.")] = None
 
 
 class Event(Object, frozen=True, kw_only=True):
@@ -39,20 +39,20 @@ class Event(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("Event")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    action: Annotated[str | None, about("What was done.")] = None
-    count: Annotated[Int32 | None, about("How often it happened.")] = None
-    event_time: Annotated[MicroTime | None, about("When it happened first.")] = None
-    first_timestamp: Annotated[Time | None, about("When it happened first.")] = None
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    action: Annotated[str | None, about("Action that was taken or attempted.")] = None
+    count: Annotated[Int32 | None, about("Number of occurrences.")] = None
+    event_time: Annotated[MicroTime | None, about("Time of the first occurrence.")] = None
+    first_timestamp: Annotated[Time | None, about("Time of the first occurrence.")] = None
     involved_object: Annotated[ObjectReference, about("The object that the event is about.")] = empty(ObjectReference)
-    last_timestamp: Annotated[Time | None, about("When it happened last.")] = None
-    message: Annotated[str | None, about("What happened, for people.")] = None
-    reason: Annotated[str | None, about("What happened, in one word.")] = None
+    last_timestamp: Annotated[Time | None, about("Time of the latest occurrence.")] = None
+    message: Annotated[str | None, about("Human-readable description of the event.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason for the event.")] = None
     related: Annotated[ObjectReference | None, about("Another object that is involved.")] = None
-    reporting_component: Annotated[str, about("Program that reported it.")] = always("")
-    reporting_instance: Annotated[str, about("Which instance of that program.")] = always("")
-    series: Annotated[EventSeries | None, about("Set when it goes on happening.")] = None
-    source: Annotated[EventSource, about("Who reported it.")] = empty(EventSource)
+    reporting_component: Annotated[str, about("Component that reported the event.")] = always("")
+    reporting_instance: Annotated[str, about("Instance of the reporting component.")] = always("")
+    series: Annotated[EventSeries | None, about("Occurrence data, set if the event recurs.")] = None
+    source: Annotated[EventSource, about("Component and node that reported the event.")] = empty(EventSource)
     type: Annotated[str | None, about("Normal or Warning.")] = None
 
 
@@ -63,24 +63,26 @@ class EventsV1Event(Event, frozen=True, kw_only=True):
     """An Event reports something that happened to an object. It is kept for an hour."""
 
     api_version: str = always(f"{EVENTS_GROUP}/v1")
-    count: Annotated[Int32 | None, about("How often it happened, as older programs tell it.")] = msgspec.field(
+    count: Annotated[Int32 | None, about("Number of occurrences, as reported by older clients.")] = msgspec.field(
         default=None, name="deprecatedCount"
     )
-    first_timestamp: Annotated[Time | None, about("When it happened first, as older programs tell it.")] = (
+    first_timestamp: Annotated[Time | None, about("Time of the first occurrence, as reported by older clients.")] = (
         msgspec.field(default=None, name="deprecatedFirstTimestamp")
     )
     involved_object: Annotated[ObjectReference, about("The object that the event is about.")] = msgspec.field(
         default_factory=ObjectReference, name="regarding"
     )
-    last_timestamp: Annotated[Time | None, about("When it happened last, as older programs tell it.")] = msgspec.field(
-        default=None, name="deprecatedLastTimestamp"
+    last_timestamp: Annotated[Time | None, about("Time of the latest occurrence, as reported by older clients.")] = (
+        msgspec.field(default=None, name="deprecatedLastTimestamp")
     )
-    message: Annotated[str | None, about("What happened, for people.")] = msgspec.field(default=None, name="note")
-    reporting_component: Annotated[str, about("Program that reported it.")] = msgspec.field(
+    message: Annotated[str | None, about("Human-readable description of the event.")] = msgspec.field(
+        default=None, name="note"
+    )
+    reporting_component: Annotated[str, about("Component that reported the event.")] = msgspec.field(
         default="", name="reportingController"
     )
-    reporting_instance: Annotated[str, about("Which instance of that program.")] = ""
-    source: Annotated[EventSource, about("Who reported it, as older programs tell it.")] = msgspec.field(
+    reporting_instance: Annotated[str, about("Instance of the reporting component.")] = ""
+    source: Annotated[EventSource, about("Source of the event, as reported by older clients.")] = msgspec.field(
         default_factory=EventSource, name="deprecatedSource"
     )
 
@@ -93,7 +95,7 @@ def check_core_event(errors: FieldErrors, event: Event) -> None:
 
 _NAME_BYTES, _NOTE_BYTES = 128, 1_024
 _TYPES = ("Normal", "Warning")
-_MAY_CHANGE = ("apiVersion", "kind", "metadata", "series")
+_MUTABLE_FIELDS = ("apiVersion", "kind", "metadata", "series")
 
 
 def check_event(errors: FieldErrors, event: EventsV1Event) -> None:
@@ -130,9 +132,9 @@ def check_new_event(errors: FieldErrors, event: EventsV1Event) -> None:
 
 
 def check_event_update(errors: FieldErrors, old: EventsV1Event, new: EventsV1Event) -> None:
-    """Check that only an event's count and series change: it records what happened."""
+    """Check that only the metadata and series change, because an event is a historical record."""
     for path, field in fields_of(EventsV1Event).items():
-        if path not in _MAY_CHANGE and getattr(old, field.attribute) != getattr(new, field.attribute):
+        if path not in _MUTABLE_FIELDS and getattr(old, field.attribute) != getattr(new, field.attribute):
             errors.invalid(path, getattr(new, field.attribute), "field is immutable")
 
 
@@ -179,15 +181,15 @@ KINDS: tuple[Kind, ...] = (
         },
         validate=check_core_event,
         columns=(
-            Column("Last Seen", "Time since it happened last."),
+            Column("Last Seen", "Time since the latest occurrence."),
             Column("Type", "Normal or Warning."),
-            Column("Reason", "What happened, in one word."),
-            Column("Object", "Whom it happened to."),
-            Column("Subobject", "The part it happened to.", priority=1),
-            Column("Source", "Who reported it.", priority=1),
-            Column("Message", "What happened, for people."),
-            Column("First Seen", "Time since it happened first.", priority=1),
-            Column("Count", "How often it happened.", type="integer", priority=1),
+            Column("Reason", "One-word reason for the event."),
+            Column("Object", "Object that the event is about."),
+            Column("Subobject", "Part of the object that the event is about.", priority=1),
+            Column("Source", "Component that reported the event.", priority=1),
+            Column("Message", "Human-readable description of the event."),
+            Column("First Seen", "Time since the first occurrence.", priority=1),
+            Column("Count", "Number of occurrences.", type="integer", priority=1),
             Column("Name", "Name of the event.", priority=1, format="name"),
         ),
         row=_event_row,

@@ -1,6 +1,6 @@
-"""Collect what is wrong with an object, worded and classified as Kubernetes does.
+"""Collect an object's validation errors, with Kubernetes' wording and cause types.
 
-A path is plain text, as users write it: ``spec.containers[0].image``.
+A field path is a plain string such as ``spec.containers[0].image``.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from orchestr8.errors import Cause
 
 
 class FieldErrors:
-    """Collect everything that is wrong with one object."""
+    """The validation errors of one object."""
 
     def __init__(self) -> None:
         self._causes: list[Cause] = []
@@ -24,21 +24,23 @@ class FieldErrors:
         return tuple(self._causes)
 
     def include(self, causes: Iterable[Cause]) -> None:
-        """Add causes that were found before."""
+        """Add causes that were found earlier."""
         self._causes += causes
 
     def required(self, path: str, what: str = "") -> None:
         self._add(path, "FieldValueRequired", "Required value" + (f": {what}" if what else ""))
 
     def invalid(self, path: str, value: Any, why: str) -> None:
-        self._add(path, "FieldValueInvalid", f"Invalid value: {_shown(value)}: {why}")
+        self._add(path, "FieldValueInvalid", f"Invalid value: {_format_value(value)}: {why}")
 
     def not_supported(self, path: str, value: Any, allowed: Iterable[str]) -> None:
         listed = ", ".join(f'"{choice}"' for choice in sorted(allowed))
-        self._add(path, "FieldValueNotSupported", f"Unsupported value: {_shown(value)}: supported values: {listed}")
+        self._add(
+            path, "FieldValueNotSupported", f"Unsupported value: {_format_value(value)}: supported values: {listed}"
+        )
 
     def duplicate(self, path: str, value: Any) -> None:
-        self._add(path, "FieldValueDuplicate", f"Duplicate value: {_shown(value)}")
+        self._add(path, "FieldValueDuplicate", f"Duplicate value: {_format_value(value)}")
 
     def forbidden(self, path: str, why: str) -> None:
         self._add(path, "FieldValueForbidden", f"Forbidden: {why}")
@@ -50,10 +52,10 @@ class FieldErrors:
         self._add(path, "FieldValueTooMany", f"Too many: {count}: must have at most {most} items")
 
     def not_found(self, path: str, value: Any) -> None:
-        self._add(path, "FieldValueNotFound", f"Not found: {_shown(value)}")
+        self._add(path, "FieldValueNotFound", f"Not found: {_format_value(value)}")
 
     def one_of(self, path: str, value: str | None, allowed: Iterable[str], optional: bool = True) -> None:
-        """Complain unless ``value`` is one of ``allowed``. An unset value is accepted when it is ``optional``."""
+        """Report an error unless ``value`` is in ``allowed``. An unset value is accepted if ``optional`` is set."""
         if value is None or value == "":
             if not optional:
                 self.required(path)
@@ -68,7 +70,7 @@ class FieldErrors:
         self._causes.append(Cause(path, message, reason))
 
 
-def _shown(value: Any) -> str:
-    """Return the value's JSON, as Kubernetes' messages have it, cut to a readable length."""
+def _format_value(value: Any) -> str:
+    """Return the value as JSON, as in Kubernetes' messages, truncated to a readable length."""
     text = msgspec.json.encode(value).decode()
     return text if len(text) <= 300 else text[:300] + "..."

@@ -1,6 +1,6 @@
-"""Warn of what is valid but hardly intended in a pod or a template, in the words of Kubernetes.
+"""Warnings about valid but probably unintended fields of a pod or pod template.
 
-Source: the warnings of Kubernetes' API server.
+The wording is that of Kubernetes' API server.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ OLD_LABELS = {
 _SINCE_1_14 = ("beta.kubernetes.io/arch", "beta.kubernetes.io/os")
 _BYTES = ("memory", "ephemeral-storage")
 _SECCOMP = 'non-functional in v1.27+; use the "seccompProfile" field instead'
-# By the whole key, or by the prefix that a container's name follows.
+# Keyed by the full annotation key, or by the prefix that precedes a container name.
 _OLD_ANNOTATIONS = {
     "scheduler.alpha.kubernetes.io/critical-pod": 'non-functional in v1.16+; use the "priorityClassName" field instead',
     "security.alpha.kubernetes.io/sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
@@ -36,7 +36,7 @@ _OLD_ANNOTATIONS = {
     "container.seccomp.security.alpha.kubernetes.io": _SECCOMP,
     "container.apparmor.security.beta.kubernetes.io": 'deprecated since v1.30; use the "appArmorProfile" field instead',
 }
-# By attribute: the field as Kubernetes' warning spells it, and what became of the driver.
+# Keyed by attribute: the field as Kubernetes' warning spells it, and the driver's deprecation status.
 _OLD_DRIVERS = {
     "cephfs": "cephfs: deprecated in v1.28, non-functional in v1.31+",
     "flocker": "flocker: deprecated in v1.22, non-functional in v1.25+",
@@ -54,15 +54,15 @@ _Containers = tuple[tuple[str, Container | EphemeralContainer], ...]
 
 
 def field_warnings(obj: Object) -> Iterator[str]:
-    """Yield the warnings about the pod that ``obj`` is or makes."""
-    pod = _pod_of(obj)
+    """Yield the warnings for a pod, or for the pod template in ``obj``."""
+    pod = _find_pod(obj)
     if pod is None:
         return
-    above, meta, spec = pod
+    prefix, meta, spec = pod
     for key in meta.annotations:
         if advice := _OLD_ANNOTATIONS.get(key) or _OLD_ANNOTATIONS.get(key.partition("/")[0]):
-            yield f"{above}metadata.annotations[{key}]: {advice}"
-    yield from _pod_warnings(spec) if isinstance(obj, Pod) else _spec_warnings(spec, f"{above}spec")
+            yield f"{prefix}metadata.annotations[{key}]: {advice}"
+    yield from _pod_warnings(spec) if isinstance(obj, Pod) else _spec_warnings(spec, f"{prefix}spec")
 
 
 @cached_by_content
@@ -79,30 +79,32 @@ def _spec_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         yield from driver_warnings(volume, f"{path}.volumes[{index}]")
         if volume.projected is not None and VolumeProjection() in volume.projected.sources:
             yield f'volume "{volume.name}" (Projected) has no sources provided'
-    yield from _repeated((each.ip for each in spec.host_aliases), f"{path}.hostAliases", "ip")
-    yield from _repeated((each.name or "" for each in spec.image_pull_secrets), f"{path}.imagePullSecrets", "name")
+    yield from _duplicate_warnings((each.ip for each in spec.host_aliases), f"{path}.hostAliases", "ip")
+    yield from _duplicate_warnings(
+        (each.name or "" for each in spec.image_pull_secrets), f"{path}.imagePullSecrets", "name"
+    )
     for index, secret in enumerate(spec.image_pull_secrets):
         if not secret.name:
             yield f'{path}.imagePullSecrets[{index}].name: invalid empty name ""'
     yield from fraction_warnings(spec.overhead, f"{path}.overhead")
     lists = (("initContainers", spec.init_containers), ("containers", spec.containers))
     lists += (("ephemeralContainers", spec.ephemeral_containers),)  # type: ignore[assignment]
-    containers = tuple((f"{path}.{field}[{i}]", each) for field, those in lists for i, each in enumerate(those))
+    containers = tuple((f"{path}.{field}[{i}]", each) for field, members in lists for i, each in enumerate(members))
     for field_path, container in containers:
         if container.resources is not None:
             yield from fraction_warnings(container.resources.limits, f"{field_path}.resources.limits")
             yield from fraction_warnings(container.resources.requests, f"{field_path}.resources.requests")
-        yield from _hidden_variables(container, field_path)
-    yield from _ports(containers)
+        yield from _shadowed_env_warnings(container, field_path)
+    yield from _port_warnings(containers)
 
 
 def driver_warnings(volume: Volume | PersistentVolumeSpec, path: str) -> Iterator[str]:
-    """Yield a warning if the volume is of a driver that Kubernetes has removed."""
+    """Yield a warning if the volume uses a driver that Kubernetes has removed."""
     return (f"{path}.{text}" for name, text in _OLD_DRIVERS.items() if getattr(volume, name, None) is not None)
 
 
-def _pod_of(obj: Any) -> tuple[str, ObjectMeta, PodSpec] | None:
-    """Return the metadata and spec of the pod that ``obj`` is or makes, and the path to them."""
+def _find_pod(obj: Any) -> tuple[str, ObjectMeta, PodSpec] | None:
+    """Return the path, metadata and spec of the pod or pod template in ``obj``."""
     if isinstance(obj, Pod):
         return "", obj.metadata, obj.spec
     if isinstance(obj, PodTemplate):
@@ -125,8 +127,8 @@ def _placement_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         for index, term in enumerate(required.node_selector_terms if required is not None else ()):
             yield from _term_warnings(term, f"{field_path}[{index}]")
         field_path = f"{path}.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution"
-        for index, wish in enumerate(node.preferred_during_scheduling_ignored_during_execution):
-            yield from _term_warnings(wish.preference, f"{field_path}[{index}].preference")
+        for index, preferred in enumerate(node.preferred_during_scheduling_ignored_during_execution):
+            yield from _term_warnings(preferred.preference, f"{field_path}[{index}].preference")
     for index, spread in enumerate(spec.topology_spread_constraints):
         field_path = f"{path}.topologySpreadConstraints[{index}]"
         if spread.topology_key in OLD_LABELS:
@@ -157,7 +159,7 @@ def _replacement(label: str) -> str:
     return f'deprecated since v1.{14 if label in _SINCE_1_14 else 17}; use "{OLD_LABELS[label]}" instead'
 
 
-def _repeated(values: Iterable[str], path: str, field: str) -> Iterator[str]:
+def _duplicate_warnings(values: Iterable[str], path: str, field: str) -> Iterator[str]:
     earlier: set[str] = set()
     for index, value in enumerate(values):
         if value in earlier:
@@ -171,8 +173,8 @@ def fraction_warnings(amounts: Mapping[str, str], path: str, names: tuple[str, .
             yield f'{path}[{name}]: fractional byte value "{amounts[name]}" is invalid, must be an integer'
 
 
-def _hidden_variables(container: Container | EphemeralContainer, path: str) -> Iterator[str]:
-    """Warn of variables that hide an earlier one of the same name, unless they build on its value."""
+def _shadowed_env_warnings(container: Container | EphemeralContainer, path: str) -> Iterator[str]:
+    """Warn about variables that shadow an earlier variable of the same name without referencing its value."""
     names: set[str] = set()
     for index, variable in enumerate(container.env):
         own, value = f"$({variable.name})", variable.value or ""
@@ -182,10 +184,10 @@ def _hidden_variables(container: Container | EphemeralContainer, path: str) -> I
         names.add(variable.name)
 
 
-def _ports(containers: _Containers) -> Iterator[str]:
-    """Warn of ports that repeat or overlap.
+def _port_warnings(containers: _Containers) -> Iterator[str]:
+    """Warn about duplicate or overlapping ports.
 
-    Each port is compared with the first of its kind, so that the work grows only linearly.
+    Each port is compared only with the first port that has the same key, which keeps the cost linear.
     """
     same: dict[tuple[Any, ...], str] = {}
     names: dict[str, str] = {}

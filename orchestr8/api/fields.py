@@ -1,11 +1,11 @@
-"""Declare the fields of API objects: the base class, the scalar types, and the description that each field carries.
+"""Building blocks for API objects: the base class, scalar types and field annotations.
 
-A note (``about``) is the single source for decoding, validation, OpenAPI, strategic merge and server-side
-apply: description, merge key, list type. ``shape.py`` reads the notes back.
+The ``about`` annotation holds a field's description, merge key and list type. It is the single source for decoding,
+validation, OpenAPI, strategic merge and server-side apply, and ``shape.py`` reads it.
 
-Zero values follow Go's ``omitempty``: a field that Kubernetes always writes has ``always(...)`` as its default, so
-that clients which insist on required fields (the Python client does) find them; every other field is left out of the
-JSON when it is empty. ``zero_matters`` marks optional scalars whose 0, false or "" differs from absent (Go's pointers).
+Zero values follow Go's ``omitempty``. A field that Kubernetes always writes has ``always(...)`` as its default, because
+some clients, such as the Python client, fail if a required field is missing. All other fields are omitted from the JSON
+when empty. ``zero_matters`` marks optional scalars for which 0, false or "" differs from absent (pointers in Go).
 """
 
 from __future__ import annotations
@@ -73,10 +73,10 @@ def json_name(attribute: str) -> str:
 
 
 class ApiStruct(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name):
-    """Serve as base of every API object and of its parts. Instances are frozen and never form cycles, so gc is off."""
+    """Base class of API objects and their parts. Instances are frozen and never form cycles, so GC is disabled."""
 
 
-Noun = ApiStruct  # its name in version 0.1.0, which programs import
+Noun = ApiStruct  # alias for the name in version 0.1.0, which user programs import
 
 
 def about(
@@ -90,13 +90,14 @@ def about(
     zero_matters: bool = False,
     default: str | None = None,
 ) -> msgspec.Meta:
-    """Describe a field, for decoding, validation, OpenAPI, patches and server-side apply.
+    """Annotate a field for decoding, validation, OpenAPI, patches and server-side apply.
 
-    ``merge_key`` is the key by which strategic merge matches the items of a list, ``map_keys`` the keys of a list of
-    type map when they are more than the merge key. ``list_type`` is map, set or atomic; without it a list with a merge
-    key is a map and any other list is atomic. ``strategy`` is a patch strategy other than merging by the merge key.
-    ``atomic`` says that server-side apply replaces a map or object as a whole, or False, part by part though its class
-    says otherwise. ``default`` is the value that a missing key of a list's item counts as.
+    - ``merge_key``: the key by which strategic merge matches list items.
+    - ``map_keys``: the keys of a list of type map, if the merge key alone is not enough.
+    - ``list_type``: map, set or atomic. Defaults to map for a list with a merge key, and to atomic otherwise.
+    - ``strategy``: a patch strategy other than merging by the merge key.
+    - ``atomic``: whether server-side apply replaces a map or object as a whole. Overrides the class's setting.
+    - ``default``: the value assumed when a list item omits this key field.
     """
     if list_type is None and (merge_key is not None or map_keys):
         list_type = "map"
@@ -120,7 +121,7 @@ def about(
 
 
 def always(value: Any) -> Any:
-    """Return a default that is written to JSON all the same: ``omit_defaults`` only looks at plain defaults."""
+    """Return a default that is always written to JSON. ``omit_defaults`` ignores default factories."""
     return msgspec.field(default_factory=lambda: value)
 
 
@@ -139,7 +140,7 @@ Quantity = Annotated[str, msgspec.Meta(extra={"quantity": True})]
 
 
 def fill(obj: S, **defaults: Any) -> S:
-    """Return ``obj`` with each named attribute set where it is None or "", which is how Go writes an absent value."""
+    """Return ``obj`` with the given defaults applied to attributes that are None or "" (absent, in Go)."""
     missing = {name: value for name, value in defaults.items() if getattr(obj, name) in (None, "")}
     return msgspec.structs.replace(obj, **missing) if missing else obj
 

@@ -1,8 +1,8 @@
-"""Evaluate JSONPath on plain values: ``.spec.ports[0].name``, ``.metadata.labels['app']``, ``..image``,
-``.status.conditions[?(@.type=="Ready")].status``.
+"""Evaluate JSONPath expressions on plain values.
 
-Templates that hold such paths among text are read in cli/output_formats.py.
-Source: Kubernetes, "JSONPath Support".
+Examples: ``.spec.ports[0].name``, ``.metadata.labels['app']``, ``..image``,
+``.status.conditions[?(@.type=="Ready")].status``. Templates that embed paths in text are parsed in
+cli/output_formats.py. Source: Kubernetes, "JSONPath Support".
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _INDEX = re.compile(r"\[\s*(-?[0-9]{1,9})\s*\]")
 _SLICE = re.compile(r"\[\s*(-?[0-9]{1,9})?\s*:\s*(-?[0-9]{1,9})?\s*(?::\s*([1-9][0-9]{0,8})\s*)?\]")
 _PART = r"(?:'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\"|-?[0-9]{1,9})"
 _UNION = re.compile(rf"\[\s*({_PART}(?:\s*,\s*{_PART})+)\s*\]")
-_DEEP = re.compile(r"\.(?=\.[^\[])|\.\.(?=\[)")  # before a field, the second point is the field's
+_DEEP = re.compile(r"\.(?=\.[^\[])|\.\.(?=\[)")  # before a field, the second dot belongs to the field
 _ALL = re.compile(r"\.\*|\[\s*\*\s*\]")
 _FILTER = re.compile(r"\[\?\(\s*@((?:[^'\"=!<>)\[\]]|\[[^]]*\])*?)\s*(?:(==|!=|<=|>=|<|>)\s*([^)]+?))?\s*\)\]")
 _COMPARE: dict[str, Callable[[Any, Any], Any]] = {
@@ -33,16 +33,15 @@ _COMPARE: dict[str, Callable[[Any, Any], Any]] = {
     ">": operator.gt,
     ">=": operator.ge,
 }
-_KEPT = 1_024
+_CACHE_SIZE = 1_024
 
-Step = Callable[[Any], Iterator[Any]] | tuple["JsonPath", ...]  # from one value to others; or several ways
+Step = Callable[[Any], Iterator[Any]] | tuple["JsonPath", ...]  # maps a value to its matches, or a union of paths
 
 
 class JsonPath:
-    """Hold a parsed path.
+    """A parsed JSONPath.
 
-    ``fields`` has the names on the way when the path consists of plain fields only, so that it can be written to as
-    well.
+    If the path consists only of plain fields, ``fields`` lists their names, so callers can also write to the path.
     """
 
     def __init__(self, steps: tuple[Step, ...], fields: tuple[str, ...] | None) -> None:
@@ -50,36 +49,37 @@ class JsonPath:
         self.fields = fields
 
     def find(self, value: Any) -> list[Any]:
-        """Return every value that the path leads to, in order."""
-        return self._from([value])
+        """Return all matching values, in order."""
+        return self._evaluate([value])
 
-    def _from(self, values: list[Any]) -> list[Any]:
+    def _evaluate(self, values: list[Any]) -> list[Any]:
         for step in self._steps:
-            if isinstance(step, tuple):  # the first of all values, then the second of all
-                values = [item for path in step for item in path._from(values)]
+            if isinstance(step, tuple):  # a union: all matches of the first path, then of the second
+                values = [item for path in step for item in path._evaluate(values)]
             else:
                 values = [item for each in values for item in step(each)]
         return values
 
     def first(self, value: Any) -> Any:
-        """Return the first value that the path leads to, or None."""
+        """Return the first matching value, or None."""
         return next(iter(self.find(value)), None)
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def parse(text: str) -> JsonPath:
-    """Parse a path. Raises BadRequest, which says from where on the path cannot be read."""
+    """Parse a path. Raises BadRequest that shows where parsing failed."""
     rest = text.strip().removeprefix("{").removesuffix("}").removeprefix("$")
     steps: list[Step] = []
     fields: list[str] | None = []
     while rest and rest != ".":
-        match, make = next(
-            ((match, make) for pattern, make in _STEPS if (match := pattern.match(rest)) is not None), (None, _field)
+        match, build_step = next(
+            ((match, build_step) for pattern, build_step in _STEPS if (match := pattern.match(rest)) is not None),
+            (None, _field),
         )
         if match is None:
-            raise BadRequest(f"{text[:200]!r} is not a path that can be read: it makes no sense from {rest[:40]!r} on")
-        steps.append(make(match))
-        name = _name(match) if make in (_field, _key) else None
+            raise BadRequest(f"{text[:200]!r} is not a valid JSONPath: syntax error at {rest[:40]!r}")
+        steps.append(build_step(match))
+        name = _name(match) if build_step in (_field, _key) else None
         fields = [*fields, name] if fields is not None and name is not None else None
         rest = rest[match.end() :]
     return JsonPath(tuple(steps), tuple(fields) if fields is not None else None)
@@ -95,7 +95,7 @@ def _field(match: re.Match[str]) -> Step:
 
 
 def _key(match: re.Match[str]) -> Step:
-    """Parse a key in brackets. ``['metadata.name']`` is also a way to write two fields."""
+    """Parse a key in brackets. ``['metadata.name']`` can also mean two nested fields."""
     name = _name(match)
     below = parse("." + name) if re.fullmatch(r"[^.\\]+(\.[^.\\]+)+", name) else None
 
@@ -122,16 +122,16 @@ def _union(match: re.Match[str]) -> Step:
 
 
 def _deep(match: re.Match[str]) -> Step:
-    return _within
+    return _descendants
 
 
-def _within(value: Any) -> Iterator[Any]:
-    """Yield ``value`` and, at any depth, each value in it that contains something itself."""
+def _descendants(value: Any) -> Iterator[Any]:
+    """Yield ``value`` and all its descendants that are non-empty lists or maps."""
     inside = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
     if inside:
         yield value
         for each in inside:
-            yield from _within(each)
+            yield from _descendants(each)
 
 
 def _all(match: re.Match[str]) -> Step:
@@ -142,16 +142,16 @@ def _filter(match: re.Match[str]) -> Step:
     path, sign, text = parse(match[1]), match[2], match[3]
     operand = _literal(text) if sign else None
 
-    def holds(item: Any) -> bool:
+    def matches(item: Any) -> bool:
         values = path.find(item)
         if not sign:
             return bool(values)
         try:
             return any(_COMPARE[sign](each, operand) for each in values)
-        except TypeError:  # a number beside a text
+        except TypeError:  # such as a number compared with a string
             return False
 
-    return lambda value: (item for item in value if holds(item)) if isinstance(value, list) else iter([])
+    return lambda value: (item for item in value if matches(item)) if isinstance(value, list) else iter([])
 
 
 def _literal(text: str) -> Any:
@@ -160,7 +160,7 @@ def _literal(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
-        raise BadRequest(f"{text[:40]!r} is neither a text in quotes nor a number") from None
+        raise BadRequest(f"{text[:40]!r} is neither a quoted string nor a number") from None
 
 
 _STEPS: tuple[tuple[re.Pattern[str], Callable[[re.Match[str]], Step]], ...] = (

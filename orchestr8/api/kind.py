@@ -1,6 +1,6 @@
-"""Describe a kind in one place: its names and path, its model, and its defaults, rules and table.
+"""The description of a kind: its names, path, model, defaults, validation and table columns.
 
-Each kind's file ends with the rows of its kinds, which ``kinds.py`` lists.
+The module of each kind ends with a ``KINDS`` tuple, and ``kinds.py`` collects them.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ _READ_WRITE = ("get", "patch", "update")
 
 
 class Subresource(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe a subresource and the kind of its bodies, which is the object's own unless another one is named.
+    """A subresource and the kind of its request body, which defaults to the parent's kind.
 
-    Without ``cls`` the bodies have no model. ``validate`` checks a body that is no kind of its own.
+    Without ``cls``, the body has no model. ``validate`` checks a body that is not a served kind itself.
     """
 
     name: str
@@ -41,14 +41,14 @@ STATUS = Subresource(name="status")
 
 
 def proxy(kind: str) -> Subresource:
-    """Return the subresource that passes on requests of any method. ``kind`` is Kubernetes' kind of its options."""
+    """Return a subresource that proxies requests of any method. ``kind`` is Kubernetes' kind for its options."""
     return Subresource(name="proxy", kind=kind, verbs=("create", "delete", "get", "patch", "update"))
 
 
 class Conversion(msgspec.Struct, frozen=True):
-    """Convert an object's JSON between the form that is stored and the form that clients see.
+    """Conversion of an object's JSON between the stored form and the form that clients see.
 
-    ``same_version`` says that clients see no other version but more than what is stored.
+    ``same_version`` means that clients see the stored version, with additional fields.
     """
 
     from_stored: Callable[[dict[str, Any]], dict[str, Any]]
@@ -57,15 +57,15 @@ class Conversion(msgspec.Struct, frozen=True):
 
 
 class Kind(msgspec.Struct, frozen=True, kw_only=True):
-    """Describe one kind. Names that are not given follow from the model ``cls``.
+    """The description of one kind. Omitted names are derived from the model ``cls``.
 
-    ``level`` is the feature level from which on masters know the kind. ``generation`` says whether changes of the spec
-    are counted in metadata.generation. ``listed_as`` is the kind of a list when that is not the kind's name and List.
-    A kind that is served in a second form names the model that its objects are ``stored_as``, or their ``conversion``.
+    ``level`` is the first feature level at which masters support the kind. ``generation`` says whether spec changes
+    increment metadata.generation. ``listed_as`` overrides the list kind, which is normally the kind's name plus "List".
+    An alternative form of a kind specifies either the model that it is ``stored_as`` or a ``conversion``.
 
-    ``defaults`` fills in what a client left out, and ``carry_over`` what the server assigned before and a replacement
-    leaves out. ``validate`` checks every object, ``validate_new`` only new ones, ``validate_update`` an object given
-    the one that it replaces. Tables have ``columns``, and ``row`` makes an object's cells.
+    ``defaults`` fills in fields that the client omitted, and ``carry_over`` restores server-assigned values that an
+    update omits. ``validate`` checks every object, ``validate_new`` checks only new objects, and ``validate_update``
+    compares an object with its previous version. ``columns`` and ``row`` define the table output.
     """
 
     cls: type[Object]
@@ -116,7 +116,7 @@ class Kind(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Return the kind's identity in the store. That of a custom kind includes its group."""
+        """Return the kind's name in the store. For a custom kind, the name includes the group."""
         return kind_name(self.kind, self.api_version) if issubclass(self.cls, CustomObject) else self.kind
 
     @property
@@ -125,7 +125,7 @@ class Kind(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def stored(self) -> bool:
-        """Return whether objects of the kind are stored. Reviews and metrics are only asked for."""
+        """Return whether objects of this kind are stored. Reviews and metrics are computed per request."""
         return "get" in self.verbs and "create" in self.verbs
 
     def subresource(self, name: str) -> Subresource | None:

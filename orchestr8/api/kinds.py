@@ -1,8 +1,8 @@
-"""List the kinds that this cluster knows. A new kind is one file and one line here.
+"""Registry of the built-in kinds. Adding a kind takes one module and one line here.
 
-A kind's name is its identity in the store. One version of a kind is served; the few that clients know in two groups or
-versions have a second form. Custom kinds are in no list: the store keeps their objects under names with a dot
-(custom/object.py), and the API server knows them by their definitions.
+A kind's name identifies it in the store. Each kind is served in one version, except for a few that clients expect in
+two groups or versions, which have an alternative form. Custom kinds are not registered here: the store keeps their
+objects under names that contain a dot (custom/object.py), and the API server derives them from their definitions.
 """
 
 from __future__ import annotations
@@ -93,19 +93,19 @@ KINDS: tuple[Kind, ...] = (
     *reviews.KINDS,
 )
 
-# With the second forms in which some are served.
+# All kinds, plus the alternative forms of some.
 SERVED: tuple[Kind, ...] = (*KINDS, *events.OTHER_FORMS, *autoscaling_v1.OTHER_FORMS)
 
-# The feature level of this version: a kind is written when every master knows its level (raft/health/feature_level.py).
+# This release's feature level. A kind is writable once all masters support its level (raft/health/feature_level.py).
 LEVEL = max(kind.level for kind in KINDS)
-_CUSTOM_KEPT = 1_024
+_CUSTOM_CACHE_SIZE = 1_024
 
 _BY_NAME = {kind.kind: kind for kind in KINDS}
 _BY_CLASS: dict[type[ApiStruct], Kind] = {kind.cls: kind for kind in SERVED}
 _BY_RESOURCE = {(kind.group, kind.version, kind.plural): kind for kind in SERVED}
 
 _BODIES = [each for kind in KINDS for each in kind.subresources if each.cls is not None and each.cls not in _BY_CLASS]
-# Bodies of requests that are no kind of their own.
+# Request bodies that are not served kinds.
 BODIES: dict[str, type[ApiStruct]] = {
     "DeleteOptions": DeleteOptions,
     **{each.kind: each.cls for each in _BODIES if each.cls is not None},
@@ -117,10 +117,10 @@ NODE_OBJECTS: dict[str, type[ApiStruct]] = {"PeerSet": PeerSet}
 
 
 def by_name(name: str) -> Kind:
-    """Return the kind with that name, such as "Pod". A custom kind is made from its name. Raises NotFound."""
-    kind = _custom(name) if is_custom(name) else _BY_NAME.get(name)
+    """Return the kind with this name, such as "Pod". A custom kind is derived from its name. Raises NotFound."""
+    kind = _custom_kind(name) if is_custom(name) else _BY_NAME.get(name)
     if kind is None:
-        raise NotFound(f"no kind {name!r} is served here")
+        raise NotFound(f"the server does not serve the kind {name!r}")
     return kind
 
 
@@ -130,13 +130,13 @@ def name_of(obj: Object) -> str:
 
 
 def level_of(name: str) -> int:
-    """Return the feature level from which on masters know the kind with that name."""
+    """Return the first feature level at which masters support the named kind."""
     name = "CustomResourceDefinition" if is_custom(name) else name
     return _BY_NAME[name].level if name in _BY_NAME else LEVEL
 
 
-@lru_cache(_CUSTOM_KEPT)
-def _custom(name: str) -> Kind:
+@lru_cache(_CUSTOM_CACHE_SIZE)
+def _custom_kind(name: str) -> Kind:
     kind, _, group = name.partition(".")
     return Kind(kind=kind, group=group, version="", plural=kind.lower(), singular=kind.lower(), cls=CustomObject)
 
@@ -147,12 +147,12 @@ def by_class(cls: type[Object]) -> Kind:
 
 
 def find_by_class(cls: type[ApiStruct]) -> Kind | None:
-    """Return the kind whose objects are of class ``cls``, or None for bodies of requests and custom objects."""
+    """Return the kind whose objects are of class ``cls``, or None for request bodies and custom objects."""
     return _BY_CLASS.get(cls)
 
 
 def model_of(document: Mapping[str, Any]) -> type[Object] | None:
-    """Return the model of an object given as JSON, or None when only the cluster may know its kind."""
+    """Return the model for a JSON object, or None if its kind is not built in."""
     named = document.get("apiVersion"), document.get("kind")
     return next((each.cls for each in KINDS if (each.api_version, each.kind) == named), None)
 
@@ -182,7 +182,7 @@ def field_values(kind: Kind, obj: Any, terms: Iterable[FieldTerm]) -> dict[str, 
 
 
 def check_fields(kind: Kind, terms: Iterable[FieldTerm]) -> None:
-    """Raise BadRequest for the first field that ``kind`` cannot be selected by."""
+    """Raise BadRequest for the first field that ``kind`` does not support in field selectors."""
     for term in terms:
         if term.field not in ("metadata.name", "metadata.namespace") and term.field not in kind.selectable_fields:
             supported = ", ".join(("metadata.name", "metadata.namespace", *sorted(kind.selectable_fields)))

@@ -1,7 +1,7 @@
-"""Read the objects of a manifest's text, each with its file and line. Pure.
+"""Parse manifest text into objects, each with its file and line. Pure.
 
-YAML and JSON are read as kubectl reads them (yaml_values.py). Repeated keys, aliases that expand beyond all measure and
-nesting that the API refuses are reported with their line before anything is sent.
+YAML and JSON are parsed as kubectl parses them (yaml_values.py). Duplicate keys, excessive alias expansion and nesting
+that the API would reject are reported with their line before anything is sent.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from orchestr8.errors import Orchestr8Error
 
 FILE_BYTES = 16 * 1024 * 1024
 SUFFIXES = (".yaml", ".yml", ".json")
-_DEPTH = 64
-_VALUES = 200_000
-# Masters read what any user sends: no pattern may go back over what it has passed.
+_MAX_DEPTH = 64
+_MAX_VALUES = 200_000
+# Masters parse untrusted input, so these patterns must not backtrack.
 _SEPARATOR = re.compile(r"^---(?=\s)|^---\Z", re.MULTILINE)
-_NOTHING = re.compile(r"(?:[ \t]*+(?:[%#].*+)?\n)*+[ \t]*+(?:#.*)?")  # only comments and YAML directives
+_EMPTY_DOCUMENT = re.compile(r"(?:[ \t]*+(?:[%#].*+)?\n)*+[ \t]*+(?:#.*)?")  # only comments and YAML directives
 _BLANK = re.compile(r"\s*(?:\.\.\.(?:\s+|\Z))*")
 _DOCKERFILE = re.compile(r"(?:\s*+(?:#|ARG\s).*+\n)*+\s*+FROM\s+\S", re.IGNORECASE)
-_PAGE = re.compile(r"\s*<(?:!doctype html|html|\?xml)\b", re.IGNORECASE)
+_WEB_PAGE = re.compile(r"\s*<(?:!doctype html|html|\?xml)\b", re.IGNORECASE)
 _NOMAD = re.compile(r'^[ \t]*+job\s++"[^"\n]*+"\s*+\{', re.MULTILINE)
 
 
 class ManifestError(Orchestr8Error):
-    """Report a mistake in a manifest. ``where`` is ``file:line``."""
+    """An error in a manifest. ``where`` is ``file:line``."""
 
     code = "InvalidManifest"
 
@@ -41,7 +41,7 @@ class ManifestError(Orchestr8Error):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """Hold one object of a file. ``where`` is its ``file:line``."""
+    """One object from a file. ``where`` is its ``file:line``."""
 
     where: str
     document: dict[str, Any]
@@ -64,9 +64,9 @@ class Manifest:
 
 
 def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifest]:
-    """Return the objects of one file, and those of a ``List`` one by one."""
+    """Return the objects in one file, expanding each ``List`` into its items."""
     if len(text) > max_bytes:
-        raise ManifestError(source, f"more than {max_bytes // 1024 // 1024} MiB in one file")
+        raise ManifestError(source, f"the file is larger than {max_bytes // 1024 // 1024} MiB")
     try:
         decoded = text_files.decode(text)
     except ValueError as error:
@@ -86,33 +86,33 @@ def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifes
 
 
 def value(text: bytes, source: str) -> Any:
-    """Return the single value of a text that is no manifest, such as a patch. Raises ManifestError."""
+    """Parse text that holds a single value other than a manifest, such as a patch. Raises ManifestError."""
     try:
         values = [each for _, each in _documents(text_files.decode(text), source)]
     except ValueError as error:
         raise ManifestError(source, str(error)) from error
     if len(values) != 1:
-        raise ManifestError(source, f"one value is expected, not {len(values)}")
+        raise ManifestError(source, f"expected one value, found {len(values)}")
     return values[0]
 
 
 def _objects(where: str, document: Any) -> Iterator[Manifest]:
     if not isinstance(document, dict):
-        detail = f", not the text {document[:40]!r}" if isinstance(document, str) else ""
-        raise ManifestError(where, f"an object is expected (apiVersion, kind, metadata ...){detail}")
+        detail = f", found the string {document[:40]!r}" if isinstance(document, str) else ""
+        raise ManifestError(where, f"expected an object (apiVersion, kind, metadata ...){detail}")
     if not isinstance(document.get("metadata"), dict) and (
         hint := recognize_document(where.rpartition(":")[0], document)
     ):
         raise ManifestError(where, hint)
     for field in ("apiVersion", "kind"):
         if not isinstance(document.get(field), str):
-            raise ManifestError(where, f"{field} is missing: every object says its apiVersion and kind")
+            raise ManifestError(where, f"{field} is missing: every object needs an apiVersion and a kind")
     if document["kind"].endswith("List") and isinstance(document.get("items", 0), list | None):
         for number, item in enumerate(document["items"] or ()):
             yield from _objects(f"{where}, items[{number}]", item)
         return
     if not isinstance(document.get("metadata"), dict):
-        raise ManifestError(where, "metadata is missing: every object has a metadata.name")
+        raise ManifestError(where, "metadata is missing: every object needs a metadata.name")
     yield Manifest(where, document)
 
 
@@ -124,15 +124,15 @@ def _documents(text: str, source: str) -> Iterator[tuple[int, Any]]:
     start, line, repeated = 0, 1, yaml_values.Repetitions()
     for end in [*(match.start() for match in _SEPARATOR.finditer(text)), len(text)]:
         part = text[start:end]
-        if not _NOTHING.fullmatch(part.removeprefix("---")):
+        if not _EMPTY_DOCUMENT.fullmatch(part.removeprefix("---")):
             yield from _values(part, source, line, repeated)
         start, line = end, line + part.count("\n")
 
 
 def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
-    """Yield the values of one part, read as JSON as far as it is JSON and as YAML from there on.
+    """Yield the values in one part of a file, parsing JSON for as long as possible and the rest as YAML.
 
-    YAML alone would not do: only in JSON do two escapes make one character.
+    The YAML parser alone is not enough, because only JSON combines two escapes into a surrogate pair.
     """
     begin, counted = 3 if part.startswith("---") else 0, 0
     while (begin := _BLANK.match(part, begin).end()) < len(part):  # type: ignore[union-attr]
@@ -141,9 +141,9 @@ def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions
             if part[begin] != "{":
                 raise ValueError
             value, end = _json.raw_decode(part, begin)
-            _check_depth(value, _DEPTH)
+            _check_depth(value, _MAX_DEPTH)
             if part.find("\\u", begin, end) >= 0:
-                json.dumps(value, ensure_ascii=False).encode()  # half a character could not be written again
+                json.dumps(value, ensure_ascii=False).encode()  # rejects lone surrogates, which cannot be encoded
         except (ValueError, RecursionError):
             yield from _yaml(part[begin:], source, line, repeated)
             return
@@ -153,7 +153,9 @@ def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions
 
 def _yaml(text: str, source: str, first_line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
     try:
-        read = yaml_values.documents(text, depth=_DEPTH, values=_VALUES, object_of=_object_of, repeated=repeated)
+        read = yaml_values.documents(
+            text, depth=_MAX_DEPTH, values=_MAX_VALUES, object_of=_object_of, repeated=repeated
+        )
         for line, value in read:
             yield first_line + line - 1, value
     except yaml_values.YamlError as error:
@@ -163,7 +165,7 @@ def _yaml(text: str, source: str, first_line: int, repeated: yaml_values.Repetit
 def _json_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
-        raise ValueError  # read again as YAML, which tells the line
+        raise ValueError  # fall back to the YAML parser, which reports the line
     return value
 
 
@@ -174,7 +176,7 @@ def _json_float(text: str) -> float:
     return yaml_values.json_number(value)
 
 
-def _no_constant(_: str) -> Any:
+def _reject_constant(_: str) -> Any:
     raise ValueError
 
 
@@ -182,12 +184,12 @@ _json = json.JSONDecoder(
     object_pairs_hook=_json_object,
     parse_int=lambda text: yaml_values.json_number(int(text)),
     parse_float=_json_float,
-    parse_constant=_no_constant,
+    parse_constant=_reject_constant,
 )
 
 
 def _check_depth(value: Any, levels: int) -> None:
-    """Raise ValueError if a value is nested deeper than ``left`` levels."""
+    """Raise ValueError if the value is nested deeper than ``levels``."""
     if not levels:
         raise ValueError
     for item in value.values() if isinstance(value, dict) else value:
@@ -201,51 +203,57 @@ def _object_of(pairs: yaml_values.Pairs) -> dict[str, Any]:
         seen_keys: set[str] = set()
         for key, _, line in pairs:
             if key in seen_keys:
-                hint = ": are these two objects? Put a line --- between them" if key in ("apiVersion", "kind") else ""
-                raise yaml_values.YamlError(line, f"the key {key!r} is given twice{hint}")
+                hint = (
+                    ": if these are two objects, separate them with a --- line" if key in ("apiVersion", "kind") else ""
+                )
+                raise yaml_values.YamlError(line, f"duplicate key {key!r}{hint}")
             seen_keys.add(key)
     return value
 
 
 def recognize_text(text: str) -> str:
-    """Recognize a text that is no manifest, and return what to do with it; "" if it is unknown."""
-    if _PAGE.match(text):
-        return "this is a web page, not the file that it shows: take the address of the file itself (GitHub: Raw)"
+    """Return advice if the text is a known format other than a manifest, or "" otherwise."""
+    if _WEB_PAGE.match(text):
+        return "this is a web page, not a manifest: use the URL of the raw file (on GitHub, click Raw)"
     if text.startswith("{\\rtf"):
-        return "this is a document of a word processor (RTF): save it as plain text"
+        return "this is a word processor document (RTF): save it as plain text"
     if _DOCKERFILE.match(text):
         return (
-            "this is a Dockerfile, it makes an image: `podman build -t NAME:1 .`, `podman save -o FILE.tar NAME:1` and"
-            " `orchestr8 image load FILE.tar` bring it onto every node; what runs it is a manifest with that name"
+            "this is a Dockerfile, not a manifest: build the image with `podman build -t NAME:1 .`, load it onto "
+            "every node with `podman save -o FILE.tar NAME:1` and `orchestr8 image load FILE.tar`, then apply a "
+            "manifest that uses it"
         )
     if _NOMAD.search(text):
-        return "this is a job of Nomad: write it as a Deployment, Job or CronJob"
+        return "this is a Nomad job: rewrite it as a Deployment, Job or CronJob"
     if "{{" in text:
         return (
-            "this is a template, as in Helm charts: `helm template NAME CHART | orchestr8 apply -f -`, or `helm install"
-            " NAME CHART`"
+            "this is a template, as in Helm charts: run `helm template NAME CHART | orchestr8 apply -f -` or `helm "
+            "install NAME CHART`"
         )
     return ""
 
 
 def recognize_document(source: str, document: dict[str, Any]) -> str:
-    """Recognize a document that is no Kubernetes object, as ``recognize_text`` does.
+    """Return advice if the document is a known format other than a Kubernetes object, or "" otherwise.
 
-    ``source`` is the file's name as given.
+    ``source`` is the file name as the user gave it.
     """
-    folder, _, name = source.rpartition("/")
-    folder, name = folder or ("/" if source.startswith("/") else "."), name.lower()
+    directory, _, name = source.rpartition("/")
+    directory, name = directory or ("/" if source.startswith("/") else "."), name.lower()
     version, kind = str(document.get("apiVersion", "")), document.get("kind")
     if kind == "Config" and version == "v1" and "clusters" in document:
-        return f"this is a kubeconfig, it says where a cluster is: `--kubeconfig {source}` uses it"
+        return f"this is a kubeconfig, not a manifest: use it with `--kubeconfig {source}`"
     if version.startswith("kustomize.config.k8s.io/") or (kind is None and name.startswith("kustomization.")):
-        return f"this is a kustomization: `orchestr8 kubectl kustomize {folder} | orchestr8 apply -f -`"
+        return f"this is a kustomization: run `orchestr8 kubectl kustomize {directory} | orchestr8 apply -f -`"
     if kind is not None:
         return ""
     if isinstance(document.get("services"), dict) and not version:
-        return f"this is a Compose file: `orchestr8 compose -f {source} up` runs it, `convert` makes manifests of it"
+        return (
+            f"this is a Compose file: run it with `orchestr8 compose -f {source} up`, or use `convert` to "
+            "generate manifests"
+        )
     if "name" in document and "version" in document and name == "chart.yaml":
-        return f"this describes a Helm chart: `helm install NAME {folder}`"
+        return f"this describes a Helm chart: run `helm install NAME {directory}`"
     if name.startswith("values") and not version:
-        return f"these are values for a Helm chart: `helm install NAME CHART -f {source}`"
+        return f"these are values for a Helm chart: run `helm install NAME CHART -f {source}`"
     return ""

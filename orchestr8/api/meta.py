@@ -1,4 +1,4 @@
-"""Define what all objects share: metadata, owners, label selectors, conditions, references and Status.
+"""Types shared by all objects: metadata, owners, label selectors, conditions, references and Status.
 
 Source: the Kubernetes API reference, "Common Definitions".
 """
@@ -13,7 +13,7 @@ from orchestr8.api.fields import ApiStruct, Int32, Int64, Time, about, always, e
 
 
 class OwnerReference(ApiStruct, frozen=True, kw_only=True):
-    """An OwnerReference names an owner of an object. When all its owners are gone, the object is deleted too."""
+    """An OwnerReference identifies an owner of an object. The object is deleted once all its owners are deleted."""
 
     ATOMIC: ClassVar[bool] = True
 
@@ -21,41 +21,42 @@ class OwnerReference(ApiStruct, frozen=True, kw_only=True):
     api_version: Annotated[str, about("Group and version of the owner.")] = always("")
     block_owner_deletion: Annotated[
         bool | None,
-        about("Whether the owner, deleted in the foreground, waits for this object to go first.", zero_matters=True),
+        about("Whether foreground deletion of the owner waits until this object is deleted.", zero_matters=True),
     ] = None
     controller: Annotated[
-        bool | None, about("Whether this owner manages the object; at most one does.", zero_matters=True)
+        bool | None,
+        about("Whether this owner is the object's controller. At most one owner can be.", zero_matters=True),
     ] = None
     kind: Annotated[str, about("Kind of the owner.")] = always("")
-    uid: Annotated[str, about("Uid of the owner.")] = always("")
+    uid: Annotated[str, about("UID of the owner.")] = always("")
 
 
 class ManagedFieldsEntry(ApiStruct, frozen=True, kw_only=True):
     """A ManagedFieldsEntry lists the fields of an object that one manager set through one operation."""
 
-    api_version: Annotated[str | None, about("Group and version that the fields are named by.")] = None
-    fields_type: Annotated[str | None, about("The form of fieldsV1: always FieldsV1.")] = None
-    # Kept as text: only server-side apply and changes by users look into it.
-    fields_v1: Annotated[msgspec.Raw, about("The fields, as a tree.")] = msgspec.Raw(b"")
-    manager: Annotated[str | None, about("Who manages them: a program, or a part of one.")] = None
-    operation: Annotated[str | None, about("Apply or Update: how the manager came to them.")] = None
-    subresource: Annotated[str | None, about("The subresource through which they were set, such as status.")] = None
-    time: Annotated[Time | None, about("When the manager last changed something.")] = None
+    api_version: Annotated[str | None, about("API version that the field names refer to.")] = None
+    fields_type: Annotated[str | None, about("Format of the field set. Always FieldsV1.")] = None
+    # Kept as raw JSON, because only server-side apply and client updates need to parse it.
+    fields_v1: Annotated[msgspec.Raw, about("The managed fields, as a tree.")] = msgspec.Raw(b"")
+    manager: Annotated[str | None, about("Name of the program or component that manages the fields.")] = None
+    operation: Annotated[str | None, about("Operation that set the fields: Apply or Update.")] = None
+    subresource: Annotated[str | None, about("Subresource through which the fields were set, such as status.")] = None
+    time: Annotated[Time | None, about("Time of the manager's last change.")] = None
 
 
 class ObjectMeta(ApiStruct, frozen=True, kw_only=True):
     """ObjectMeta is the metadata that every stored object has."""
 
-    annotations: Annotated[dict[str, str], about("Texts by key, for tools and people; not for selecting.")] = {}
+    annotations: Annotated[dict[str, str], about("Free-form key-value data for tools and users. Not selectable.")] = {}
     creation_timestamp: Annotated[
-        Time | None, about("CreationTimestamp is a timestamp of when the object was made.")
+        Time | None, about("CreationTimestamp is a timestamp of when the object was created.")
     ] = None
     deletion_grace_period_seconds: Annotated[
         Int64 | None,
-        about("How many seconds the object has to end, once it is marked for deletion.", zero_matters=True),
+        about("Seconds that the object has to terminate after it is marked for deletion.", zero_matters=True),
     ] = None
     deletion_timestamp: Annotated[
-        Time | None, about("When the object is to be gone; set by a deletion that must wait.")
+        Time | None, about("Time by which the object should be removed. Set when a deletion has to wait.")
     ] = None
     finalizers: Annotated[
         tuple[str, ...],
@@ -65,39 +66,41 @@ class ObjectMeta(ApiStruct, frozen=True, kw_only=True):
             strategy="merge",
         ),
     ] = ()
-    generate_name: Annotated[str | None, about("Prefix of a name that the server completes, when name is not set.")] = (
+    generate_name: Annotated[str | None, about("Prefix from which the server generates a name if name is not set.")] = (
         None
     )
-    generation: Annotated[Int64 | None, about("Counts the changes of the spec.")] = None
-    labels: Annotated[dict[str, str], about("Short texts by key, for selecting objects.")] = {}
-    managed_fields: Annotated[tuple[ManagedFieldsEntry, ...], about("Who manages which fields.")] = ()
+    generation: Annotated[Int64 | None, about("Counter that increases with each change to the spec.")] = None
+    labels: Annotated[dict[str, str], about("Key-value pairs by which selectors match objects.")] = {}
+    managed_fields: Annotated[tuple[ManagedFieldsEntry, ...], about("Which fields each field manager owns.")] = ()
     name: Annotated[str, about("Name, unique among objects of the kind in a namespace.")] = ""
     namespace: Annotated[str, about("Namespace of the object.")] = ""
-    owner_references: Annotated[tuple[OwnerReference, ...], about("Objects this one belongs to.", merge_key="uid")] = ()
-    resource_version: Annotated[str | None, about("Revision of the last write; opaque to clients.")] = None
-    self_link: Annotated[str | None, about("Not used any more.")] = None
-    uid: Annotated[str, about("Identity that is never used again, even under the same name.")] = ""
+    owner_references: Annotated[
+        tuple[OwnerReference, ...], about("Objects that own this object.", merge_key="uid")
+    ] = ()
+    resource_version: Annotated[str | None, about("Version of the last write. Opaque to clients.")] = None
+    self_link: Annotated[str | None, about("No longer used.")] = None
+    uid: Annotated[str, about("Unique ID that is never reused, even for the same name.")] = ""
 
     @property
     def created_seconds(self) -> float:
-        """Return when the object was created, in seconds since 1970, to sort objects by age. 0 if that is not known."""
+        """Return the creation time as a Unix timestamp, for sorting by age, or 0 if it is unknown."""
         return self.creation_timestamp.timestamp() if self.creation_timestamp is not None else 0.0
 
 
 class ListMeta(ApiStruct, frozen=True, kw_only=True):
     """ListMeta is the metadata of a list."""
 
-    continue_: Annotated[str | None, about("Token to ask for the rest of the list with.")] = None
-    remaining_item_count: Annotated[Int64 | None, about("How many objects the list leaves out.")] = None
-    resource_version: Annotated[str | None, about("Revision of the last write; opaque to clients.")] = None
-    self_link: Annotated[str | None, about("Not used any more.")] = None
-    shard_info: Annotated[dict[str, Any] | None, about("Which part of a list in parts this is.")] = None
+    continue_: Annotated[str | None, about("Token for requesting the next page of the list.")] = None
+    remaining_item_count: Annotated[Int64 | None, about("Number of objects after this page.")] = None
+    resource_version: Annotated[str | None, about("Version of the last write. Opaque to clients.")] = None
+    self_link: Annotated[str | None, about("No longer used.")] = None
+    shard_info: Annotated[dict[str, Any] | None, about("The shard that this list covers, if it is sharded.")] = None
 
 
 class LabelSelectorRequirement(ApiStruct, frozen=True, kw_only=True):
     """A LabelSelectorRequirement is one condition on labels."""
 
-    key: Annotated[str, about("Key.")] = always("")
+    key: Annotated[str, about("Label key.")] = always("")
     operator: Annotated[str, about("How the values are compared: In, NotIn, Exists or DoesNotExist.")] = always("")
     values: Annotated[tuple[str, ...], about("Values to compare with.")] = ()
 
@@ -108,9 +111,9 @@ class LabelSelector(ApiStruct, frozen=True, kw_only=True):
     ATOMIC: ClassVar[bool] = True
 
     match_expressions: Annotated[
-        tuple[LabelSelectorRequirement, ...], about("Conditions, all of which must hold.")
+        tuple[LabelSelectorRequirement, ...], about("Label requirements, all of which must be met.")
     ] = ()
-    match_labels: Annotated[dict[str, str], about("Labels with the values they must have.")] = {}
+    match_labels: Annotated[dict[str, str], about("Labels that must be present with these values.")] = {}
 
 
 class Condition(ApiStruct, frozen=True, kw_only=True):
@@ -118,51 +121,51 @@ class Condition(ApiStruct, frozen=True, kw_only=True):
 
     type: Annotated[str, about("Type of the condition.")] = always("")
     status: Annotated[str, about("True, False or Unknown.")] = always("")
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str, about("Explanation for people.")] = always("")
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
-    reason: Annotated[str, about("Explanation in one word, for programs.")] = always("")
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str, about("Human-readable explanation.")] = always("")
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    reason: Annotated[str, about("Machine-readable, one-word reason.")] = always("")
 
 
 class StatusCause(ApiStruct, frozen=True, kw_only=True):
-    """A StatusCause says what is wrong with one field."""
+    """A StatusCause describes an error in one field."""
 
-    field: Annotated[str | None, about("The field it is about, as a path.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    field: Annotated[str | None, about("Path of the field that caused the error.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class StatusDetails(ApiStruct, frozen=True, kw_only=True):
-    """StatusDetails names the object that a failure concerns and every single cause."""
+    """StatusDetails identifies the object that a failure concerns and lists the individual causes."""
 
-    causes: Annotated[tuple[StatusCause, ...], about("Each field that is wrong, and why.")] = ()
+    causes: Annotated[tuple[StatusCause, ...], about("The invalid fields, each with its error.")] = ()
     group: Annotated[str | None, about("Group of the object.")] = None
     kind: Annotated[str | None, about("Kind of the object.")] = None
     name: Annotated[str | None, about("Name of the object.")] = None
-    retry_after_seconds: Annotated[Int32 | None, about("After how many seconds to try again.")] = None
-    uid: Annotated[str | None, about("Identity that is never used again, even under the same name.")] = None
+    retry_after_seconds: Annotated[Int32 | None, about("Seconds to wait before retrying.")] = None
+    uid: Annotated[str | None, about("Unique ID that is never reused, even for the same name.")] = None
 
 
 class Status(ApiStruct, frozen=True, kw_only=True):
-    """Status is the answer to a request that returns no object, above all to a failed one."""
+    """Status is the response to a request that returns no object, usually because it failed."""
 
     api_version: str = always("v1")
     kind: str = always("Status")
-    metadata: Annotated[ListMeta, about("Metadata of a list; empty.")] = empty(ListMeta)
+    metadata: Annotated[ListMeta, about("List metadata. Always empty.")] = empty(ListMeta)
     code: Annotated[Int32 | None, about("HTTP status code.")] = None
-    details: Annotated[StatusDetails | None, about("More about the failure.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    details: Annotated[StatusDetails | None, about("Additional details about the failure.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str | None, about("Success or Failure.")] = None
 
 
 class Preconditions(ApiStruct, frozen=True, kw_only=True):
-    """Preconditions must hold for an operation to be carried out."""
+    """Preconditions must be met for an operation to proceed."""
 
-    resource_version: Annotated[str | None, about("Revision that the object must have.", zero_matters=True)] = None
-    uid: Annotated[str | None, about("Uid that the object must have.", zero_matters=True)] = None
+    resource_version: Annotated[str | None, about("Resource version that the object must have.", zero_matters=True)] = (
+        None
+    )
+    uid: Annotated[str | None, about("UID that the object must have.", zero_matters=True)] = None
 
 
 class DeleteOptions(ApiStruct, frozen=True, kw_only=True):
@@ -170,19 +173,21 @@ class DeleteOptions(ApiStruct, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("DeleteOptions")
-    dry_run: Annotated[tuple[str, ...], about("All: do everything but write.")] = ()
+    dry_run: Annotated[tuple[str, ...], about("Set to All to process the request without saving it.")] = ()
     grace_period_seconds: Annotated[
-        Int64 | None, about("How many seconds the object has to end; 0: at once.", zero_matters=True)
+        Int64 | None, about("Seconds that the object has to terminate. 0 deletes it immediately.", zero_matters=True)
     ] = None
     ignore_store_read_error_with_cluster_breaking_potential: Annotated[
-        bool | None, about("Delete even what cannot be read.", zero_matters=True)
+        bool | None, about("Delete the object even if it cannot be read from storage.", zero_matters=True)
     ] = None
     orphan_dependents: Annotated[
-        bool | None, about("Older form of propagationPolicy: leave dependents alone.", zero_matters=True)
+        bool | None, about("Whether to orphan dependents. Superseded by propagationPolicy.", zero_matters=True)
     ] = None
-    preconditions: Annotated[Preconditions | None, about("What must hold for the deletion.")] = None
+    preconditions: Annotated[
+        Preconditions | None, about("Conditions that must be met for the deletion to proceed.")
+    ] = None
     propagation_policy: Annotated[
-        str | None, about("What happens to dependents: Background, Foreground or Orphan.")
+        str | None, about("How dependents are handled: Background, Foreground or Orphan.")
     ] = None
 
 
@@ -196,8 +201,8 @@ class ObjectReference(ApiStruct, frozen=True, kw_only=True):
     kind: Annotated[str | None, about("Kind of the object.")] = None
     name: Annotated[str | None, about("Name of the object.")] = None
     namespace: Annotated[str | None, about("Namespace of the object.")] = None
-    resource_version: Annotated[str | None, about("Revision of the last write; opaque to clients.")] = None
-    uid: Annotated[str | None, about("Identity that is never used again, even under the same name.")] = None
+    resource_version: Annotated[str | None, about("Version of the last write. Opaque to clients.")] = None
+    uid: Annotated[str | None, about("Unique ID that is never reused, even for the same name.")] = None
 
 
 class LocalObjectReference(ApiStruct, frozen=True, kw_only=True):
@@ -209,11 +214,11 @@ class LocalObjectReference(ApiStruct, frozen=True, kw_only=True):
 
 
 class Object(ApiStruct, frozen=True, kw_only=True):
-    """Serve as base of every kind: hold its name, its version and the object's metadata."""
+    """Base class of every kind, with its API version, kind name and metadata."""
 
     api_version: str = always("")
     kind: str = always("")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
 
 
 K = TypeVar("K", bound=Object)
@@ -225,7 +230,7 @@ def with_metadata(obj: K, **changes: Any) -> K:
 
 
 def owner_reference(owner: Object, controller: bool = True) -> OwnerReference:
-    """Return the reference by which a dependent names ``owner``."""
+    """Return the OwnerReference that a dependent of ``owner`` needs."""
     return OwnerReference(
         api_version=owner.api_version,
         kind=owner.kind,
@@ -242,7 +247,7 @@ def controller_of(obj: Object) -> OwnerReference | None:
 
 
 def object_reference(obj: Object) -> ObjectReference:
-    """Return the reference by which an Event or an endpoint names ``obj``."""
+    """Return a reference to ``obj`` for use in an Event or an endpoint."""
     return ObjectReference(
         api_version=obj.api_version,
         kind=obj.kind,
@@ -258,6 +263,6 @@ def without_finalizer(obj: K, finalizer: str) -> K:
 
 
 def annotation_number(obj: Object, name: str) -> int | None:
-    """Return the number in an annotation, or None if there is none of up to ten digits."""
+    """Return an annotation's value as an integer, or None unless it is a number of at most ten digits."""
     text = obj.metadata.annotations.get(name, "")
     return int(text) if text.isdecimal() and len(text) <= 10 else None

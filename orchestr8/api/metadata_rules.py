@@ -17,7 +17,7 @@ def check_metadata(
 ) -> None:
     """Check an object's metadata.
 
-    With ``namespaced`` None the object is a template, whose name and namespace do not count.
+    If ``namespaced`` is None, the object is a template and its name and namespace are not checked.
     """
     if namespaced is not None:
         _check_names(errors, meta, path, namespaced, name_syntax)
@@ -27,14 +27,16 @@ def check_metadata(
         if problem := syntax.qualified_name(finalizer):
             errors.invalid(f"{path}.finalizers[{index}]", finalizer, problem)
     if {"orphan", "foregroundDeletion"} <= set(meta.finalizers):
-        errors.invalid(f"{path}.finalizers", list(meta.finalizers), "orphan and foregroundDeletion exclude each other")
+        errors.invalid(
+            f"{path}.finalizers", list(meta.finalizers), "orphan and foregroundDeletion are mutually exclusive"
+        )
     _check_owners(errors, meta.owner_references, f"{path}.ownerReferences")
 
 
 def template_problem(meta: ObjectMeta) -> str:
-    """Return why no object can be made with this metadata of a template, or "".
+    """Return why objects cannot be created from this template metadata, or "" if they can.
 
-    As in Kubernetes, the API checks only the labels and annotations of a pod's template. Controllers check the rest.
+    As in Kubernetes, the API checks only the labels and annotations of a pod template. Controllers check the rest.
     """
     errors = FieldErrors()
     check_metadata(errors, meta, "metadata", namespaced=None, name_syntax=syntax.subdomain)
@@ -42,7 +44,7 @@ def template_problem(meta: ObjectMeta) -> str:
 
 
 def check_metadata_update(errors: FieldErrors, old: Object, new: Object) -> None:
-    """Check that what identifies an object does not change."""
+    """Check that the fields that identify an object are unchanged."""
     for field, before, after in (
         ("name", old.metadata.name, new.metadata.name),
         ("namespace", old.metadata.namespace, new.metadata.namespace),
@@ -54,11 +56,13 @@ def check_metadata_update(errors: FieldErrors, old: Object, new: Object) -> None
             errors.invalid(f"metadata.{field}", after, "field is immutable")
     if old.metadata.deletion_timestamp is not None:
         for added in sorted(set(new.metadata.finalizers) - set(old.metadata.finalizers)):
-            errors.forbidden("metadata.finalizers", f"no finalizer may be added while the object is deleted: {added}")
+            errors.forbidden(
+                "metadata.finalizers", f"finalizers cannot be added while the object is being deleted: {added}"
+            )
 
 
 def _check_names(errors: FieldErrors, meta: ObjectMeta, path: str, namespaced: bool, name_syntax: Syntax) -> None:
-    # A generated name ends in letters, so a dash at the end of the prefix is fine.
+    # A generated name has a suffix, so the prefix may end with a dash.
     if meta.generate_name and (problem := name_syntax(meta.generate_name.rstrip("-") + "a")):
         errors.invalid(f"{path}.generateName", meta.generate_name, problem)
     if not meta.name:

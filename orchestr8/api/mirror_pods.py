@@ -1,6 +1,6 @@
-"""Check static pods, which nodes run from files of their own, and recognise the mirror pods that show them in the API.
+"""Validate static pods, which nodes run from local files, and recognise their mirror pods in the API.
 
-A static pod's uid is a hash of its file. Its mirror has a uid of its own, and names that hash in an annotation.
+A static pod's UID is a hash of its file. Its mirror pod has a separate UID and records that hash in an annotation.
 Source: Kubernetes, "Create static Pods".
 """
 
@@ -14,7 +14,7 @@ from orchestr8.api.unsupported_fields import find_unsupported
 from orchestr8.api.validation import validate_create
 
 MIRROR = "kubernetes.io/config.mirror"
-STATIC_PODS_MAX = 32  # of one node
+STATIC_PODS_MAX = 32  # per node
 
 
 def mirrored_uid(pod: Pod) -> str:
@@ -24,15 +24,15 @@ def mirrored_uid(pod: Pod) -> str:
 
 
 def static_pod_problem(pod: Pod) -> str:
-    """Return the first field of a pod with defaults that a static pod may not have, and why; or ""."""
+    """Return the first reason why a defaulted pod cannot be a static pod, or "" if there is none."""
     for cause in (*validate_create(pod), *find_unsupported(pod)[1]):
         return f"{cause.field}: {cause.message}"
     field = next(_references(pod.spec), "")
-    return field and f"{field}: a static pod may not refer to objects of the API; use a hostPath, or a DaemonSet"
+    return field and f"{field}: a static pod may not refer to API objects; use a hostPath volume or a DaemonSet"
 
 
 def _references(spec: PodSpec) -> Iterator[str]:
-    """Yield the fields that name other objects. Its node would be given those, by its own word."""
+    """Yield the fields that refer to other objects. They would let a node grant itself access to those objects."""
     named = {
         "serviceAccountName": spec.service_account_name,
         "imagePullSecrets": spec.image_pull_secrets,

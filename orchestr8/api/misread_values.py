@@ -1,4 +1,4 @@
-"""Find the odd values that Kubernetes takes and that version 0.1.0 fails on, because its API never let them pass."""
+"""Find unusual values that Kubernetes accepts but version 0.1.0 cannot handle, because its API rejected them."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import Cause
 from orchestr8.limits import SECONDS_MAX
 
-Finding = tuple[str, str]  # the field, and what it must be
+Finding = tuple[str, str]  # the field's path and the requirement that it violates
 
 
 def find_misread(obj: Object | None) -> tuple[Cause, ...]:
-    """Return the causes to refuse ``obj`` for while that version takes part."""
+    """Return the causes for rejecting ``obj`` while version 0.1.0 is still running in the cluster."""
     return tuple(
         Cause(path, f"Forbidden: must be {wanted} until no host runs version 0.1.0", "FieldValueForbidden")
         for path, wanted in _findings(obj)
@@ -31,20 +31,20 @@ def find_misread(obj: Object | None) -> tuple[Cause, ...]:
 def _findings(obj: Object | None) -> Iterator[Finding]:
     match obj:
         case Pod():
-            yield from _of_pod(obj.spec, "spec")
+            yield from _pod_findings(obj.spec, "spec")
         case Deployment() | ReplicaSet() | DaemonSet() | ReplicationController():
-            yield from _of_template(obj.spec.template, "spec.template")
+            yield from _template_findings(obj.spec.template, "spec.template")
         case StatefulSet():
-            yield from _of_template(obj.spec.template, "spec.template")
+            yield from _template_findings(obj.spec.template, "spec.template")
             names = [each.metadata.name for each in obj.spec.volume_claim_templates]
             if len(set(names)) < len(names):
-                yield "spec.volumeClaimTemplates", "of different names"
+                yield "spec.volumeClaimTemplates", "uniquely named"
         case Job():
-            yield from _of_job(obj.spec, "spec")
+            yield from _job_findings(obj.spec, "spec")
         case CronJob():
-            yield from _of_seconds(obj.spec.starting_deadline_seconds, "spec.startingDeadlineSeconds")
-            yield from _of_metadata(obj.spec.job_template.metadata, "spec.jobTemplate.metadata")
-            yield from _of_job(obj.spec.job_template.spec, "spec.jobTemplate.spec")
+            yield from _seconds_findings(obj.spec.starting_deadline_seconds, "spec.startingDeadlineSeconds")
+            yield from _metadata_findings(obj.spec.job_template.metadata, "spec.jobTemplate.metadata")
+            yield from _job_findings(obj.spec.job_template.spec, "spec.jobTemplate.spec")
         case EndpointSlice():
             for index, port in enumerate(obj.ports):
                 if port.port and not port.number:
@@ -53,25 +53,25 @@ def _findings(obj: Object | None) -> Iterator[Finding]:
             yield "spec.local.path", "an absolute path"
 
 
-def _of_job(spec: JobSpec, path: str) -> Iterator[Finding]:
-    yield from _of_seconds(spec.active_deadline_seconds, f"{path}.activeDeadlineSeconds")
-    yield from _of_template(spec.template, f"{path}.template")
+def _job_findings(spec: JobSpec, path: str) -> Iterator[Finding]:
+    yield from _seconds_findings(spec.active_deadline_seconds, f"{path}.activeDeadlineSeconds")
+    yield from _template_findings(spec.template, f"{path}.template")
 
 
-def _of_template(template: PodTemplateSpec, path: str) -> Iterator[Finding]:
-    yield from _of_metadata(ObjectMeta(finalizers=template.metadata.finalizers), f"{path}.metadata")
-    yield from _of_pod(template.spec, f"{path}.spec")
+def _template_findings(template: PodTemplateSpec, path: str) -> Iterator[Finding]:
+    yield from _metadata_findings(ObjectMeta(finalizers=template.metadata.finalizers), f"{path}.metadata")
+    yield from _pod_findings(template.spec, f"{path}.spec")
 
 
-def _of_metadata(meta: ObjectMeta, path: str) -> Iterator[Finding]:
+def _metadata_findings(meta: ObjectMeta, path: str) -> Iterator[Finding]:
     if problem := template_problem(meta):
         yield path, f"valid ({problem})"
 
 
-def _of_pod(spec: PodSpec, path: str) -> Iterator[Finding]:
-    return _of_seconds(spec.termination_grace_period_seconds, f"{path}.terminationGracePeriodSeconds")
+def _pod_findings(spec: PodSpec, path: str) -> Iterator[Finding]:
+    return _seconds_findings(spec.termination_grace_period_seconds, f"{path}.terminationGracePeriodSeconds")
 
 
-def _of_seconds(seconds: int | None, path: str) -> Iterator[Finding]:
+def _seconds_findings(seconds: int | None, path: str) -> Iterator[Finding]:
     if seconds is not None and seconds > SECONDS_MAX:
         yield path, f"at most {SECONDS_MAX}"

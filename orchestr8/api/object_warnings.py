@@ -1,6 +1,6 @@
-"""Warn of what is valid but outdated or without effect in an object, in the words of Kubernetes.
+"""Warnings about valid but deprecated or ineffective fields of an object.
 
-The warnings about a pod or a template are in field_warnings.py. Source: the answers of Kubernetes' API server.
+The wording is that of Kubernetes' API server. Warnings about pods and pod templates are in field_warnings.py.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from orchestr8.api.workloads.stateful import StatefulSet
 
 _OLD_HINTS = "service.kubernetes.io/topology-aware-hints"
 _LABEL_CHARS = 63
-_FOUR_NUMBERS = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9}){3}")
+_DOTTED_QUAD = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9}){3}")
 
 
 def object_warnings(obj: Object, *, is_new: bool) -> Iterator[str]:
-    """Yield all warnings for a new object, or for one whose spec has changed."""
+    """Yield all warnings for an object that is new or whose spec has changed."""
     if is_new and ("." in obj.metadata.name or len(obj.metadata.name) > _LABEL_CHARS):
         yield from _name_warnings(obj)
     if isinstance(obj, PersistentVolumeClaim | PersistentVolume) and OLD_CLASS in obj.metadata.annotations:
@@ -114,7 +114,7 @@ def _service_warnings(service: Service) -> Iterator[str]:
         ):
             if is_set:
                 yield f"spec.{field} is ignored for headless services"
-    if _FOUR_NUMBERS.fullmatch(written := spec.load_balancer_ip or ""):
+    if _DOTTED_QUAD.fullmatch(written := spec.load_balancer_ip or ""):
         plain = ".".join(str(int(part)) for part in written.split("."))
         if plain != written and not syntax.address(plain):
             yield (

@@ -1,7 +1,7 @@
-"""Turn stored objects into manifests that can be created again, later or in another cluster. Pure.
+"""Turn stored objects into manifests that can be re-created later or in another cluster. Pure.
 
-Both `export` and `revert` need to know what the cluster makes by itself, which fields it assigns, and in which order
-objects can be created.
+Both `export` and `revert` need to know which objects the cluster creates itself, which fields it assigns, and in which
+order objects can be created.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from orchestr8.api.authored import Document, authored_part
 from orchestr8.api.status import document_has_finished
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
 
-# Objects of these kinds describe hosts or what is going on; nobody writes them down.
+# These kinds describe hosts or runtime state, so users do not keep them in manifests.
 RECORD_KINDS = frozenset(
     {
         *("CertificateSigningRequest", "ComponentStatus", "ControllerRevision", "CSINode", "CSIStorageCapacity"),
@@ -21,8 +21,8 @@ RECORD_KINDS = frozenset(
         *("StorageVersionMigration", "VolumeAttachment"),
     }
 )
-# By kind: NAMESPACE/NAME or NAME of the objects that every cluster makes and keeps for itself.
-_OWN_OBJECTS = {
+# Objects that every cluster creates and maintains itself, as NAMESPACE/NAME or NAME by kind.
+_SYSTEM_OBJECTS = {
     "ClusterRole": {f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")},
     "ConfigMap": {"kube-system/extension-apiserver-authentication"},
     "Endpoints": {"default/kubernetes", "kube-system/kube-dns"},
@@ -43,9 +43,9 @@ _OWN_OBJECTS = {
     "ServiceCIDR": {"kubernetes"},
     "StorageClass": {"local"},
 }
-_FIRST_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
-# Labels and annotations by which controllers mark what they made, with the values that they use; () is any.
-_MARKS = {
+_SYSTEM_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
+# Labels and annotations that controllers put on objects they create, with their values; () matches any value.
+_CONTROLLER_MARKERS = {
     "app.kubernetes.io/managed-by": ("devices.orchestr8.io",),
     "endpoints.kubernetes.io/managed-by": (),
     "endpointslice.kubernetes.io/managed-by": (
@@ -81,7 +81,7 @@ _ASSIGNED: dict[str, tuple[_Path, ...]] = {
 }
 _JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 
-# Kinds that others need come first. What can refuse other objects comes last, since its server may not run yet.
+# Dependencies come first. Kinds that can reject other objects come last, since their server may not be running yet.
 _BEFORE = (
     *("ClusterSettings", "Namespace", "CustomResourceDefinition", "PriorityClass", "RuntimeClass", "StorageClass"),
     *("IngressClass", "ServiceAccount", "Secret", "ConfigMap", "ClusterRole", "ClusterRoleBinding", "Role"),
@@ -98,27 +98,27 @@ _RANKS = {kind: rank - len(_BEFORE) for rank, kind in enumerate(_BEFORE)} | {
 
 
 def built_in_kind(document: Document) -> str:
-    """Return the object's kind, or "" for a custom one, which may have the name of a built-in kind."""
+    """Return the object's kind, or "" for a custom kind, which can share its name with a built-in kind."""
     group = document["apiVersion"].rpartition("/")[0]
     is_built_in = "." not in group or group.endswith(".k8s.io") or group == "orchestr8.io"
     return str(document["kind"]) if is_built_in else ""
 
 
 def is_made_by_cluster(document: Document) -> bool:
-    """Return whether a controller or the cluster itself made the object, and would make it again."""
+    """Return whether a controller or the cluster itself created the object and would re-create it."""
     kind, metadata = built_in_kind(document), document["metadata"]
     name, labels, annotations = metadata["name"], metadata.get("labels") or {}, metadata.get("annotations") or {}
     marks = {**annotations, **labels}
     if kind in RECORD_KINDS or any(owner.get("controller") for owner in metadata.get("ownerReferences") or ()):
         return True
-    if any(key in marks and (not values or marks[key] in values) for key, values in _MARKS.items()):
+    if any(key in marks and (not values or marks[key] in values) for key, values in _CONTROLLER_MARKERS.items()):
         return annotations.get("rbac.authorization.kubernetes.io/autoupdate") != "false"
-    if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _OWN_OBJECTS.get(kind, ()):
+    if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _SYSTEM_OBJECTS.get(kind, ()):
         return True
     if metadata.get("namespace") == "kube-system" and name.startswith("orchestr8-") and "managedFields" not in metadata:
-        return True  # a record of the masters: no client has written to it
-    if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _FIRST_NAMESPACES):
-        manifest = as_manifest(document)  # they count once somebody has added something
+        return True  # internal state of the masters that no client has written to
+    if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _SYSTEM_NAMESPACES):
+        manifest = as_manifest(document)  # these count as user objects once a user has added something
         return len(manifest) == len(("apiVersion", "kind", "metadata")) and not (
             manifest["metadata"].keys() & {"labels", "annotations"}
         )
@@ -128,7 +128,7 @@ def is_made_by_cluster(document: Document) -> bool:
 
 
 def has_run(document: Document) -> bool:
-    """Return whether the object is a pod or Job that has finished, and would run once more if it were created."""
+    """Return whether the object is a finished pod or Job, which would run again if it were re-created."""
     kind = built_in_kind(document)
     if kind == "Job":
         conditions = (document.get("status") or {}).get("conditions") or ()
@@ -137,34 +137,34 @@ def has_run(document: Document) -> bool:
 
 
 def as_manifest(document: Document) -> Document:
-    """Return what people wrote of the object, without its owners, its finalizers and what the cluster assigned."""
+    """Return the user-written part of the object, without owners, finalizers and cluster-assigned fields."""
     manifest = copy.deepcopy(authored_part(document))
-    for path in _assigned(document):
-        _put(manifest, path, None)
+    for path in _assigned_paths(document):
+        _set_path(manifest, path, None)
     return manifest
 
 
 def with_assigned(manifest: Document, live: Document) -> Document:
-    """Return the manifest with everything that ``as_manifest`` leaves out of the spec and metadata of ``live``."""
+    """Return the manifest plus everything that ``as_manifest`` strips from the spec and metadata of ``live``."""
     whole = copy.deepcopy(manifest)
-    for path in _assigned(live):
-        if (value := _at(live, path)) is not None:
-            _put(whole, path, value)
+    for path in _assigned_paths(live):
+        if (value := _get_path(live, path)) is not None:
+            _set_path(whole, path, value)
     return whole
 
 
 def apply_order(document: Document) -> int:
-    """Return a sort key by which every object comes after those that it needs."""
+    """Return a sort key that orders every object after its dependencies."""
     kind = built_in_kind(document)
     return _RANKS.get(kind, 0) if kind else 1
 
 
-def _assigned(document: Document) -> list[_Path]:
+def _assigned_paths(document: Document) -> list[_Path]:
     kind, spec = built_in_kind(document), document.get("spec") or {}
     paths = [("metadata", "finalizers"), ("metadata", "ownerReferences"), *_ASSIGNED.get(kind, ())]
     if kind == "Service" and spec.get("clusterIP") != "None":
         paths += [("spec", "clusterIP"), ("spec", "clusterIPs")]
-    elif kind == "PersistentVolumeClaim" and _at(document, _BOUND_BY_CONTROLLER):
+    elif kind == "PersistentVolumeClaim" and _get_path(document, _BOUND_BY_CONTROLLER):
         paths.append(("spec", "volumeName"))
     elif kind == "Job" and not spec.get("manualSelector"):
         paths.append(("spec", "selector"))
@@ -176,18 +176,18 @@ def _assigned(document: Document) -> list[_Path]:
     return paths
 
 
-def _at(document: Document, path: _Path) -> Any:
+def _get_path(document: Document, path: _Path) -> Any:
     value: Any = document
     for name in path:
         value = value.get(name) if isinstance(value, dict) else None
     return value
 
 
-def _put(document: Document, path: _Path, value: Any) -> None:
-    """Set a field, or remove it for None together with the mappings that this leaves empty."""
+def _set_path(document: Document, path: _Path, value: Any) -> None:
+    """Set a field. If ``value`` is None, remove the field and any mappings that become empty."""
     name, *rest = path
-    if rest and (value is not None or _at(document, path) is not None):
-        _put(document.setdefault(name, {}), tuple(rest), value)
+    if rest and (value is not None or _get_path(document, path) is not None):
+        _set_path(document.setdefault(name, {}), tuple(rest), value)
         if not document[name]:
             del document[name]
     elif not rest and value is not None:

@@ -1,7 +1,7 @@
 """Parse and format Kubernetes quantities: "100m", "1.5", "64Mi", "2e3", "1k".
 
-Exact: values are integers or fractions, never floats. Kubernetes rounds up what is finer than 10^-9 and so do we.
-Source: the Kubernetes reference page "Quantity".
+Values are exact integers or fractions, never floats. As in Kubernetes, precision beyond 10^-9 is rounded up. Source:
+the Kubernetes reference page "Quantity".
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import lru_cache
 
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _BINARY = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
-# Digits are bounded: a quantity of a million digits would cost quadratic time.
+# The number of digits is limited because parsing a huge number takes quadratic time.
 _SYNTAX = re.compile(
     r"(?P<sign>[+-]?)(?P<number>[0-9]{1,40}(?:\.[0-9]{0,40})?|\.[0-9]{1,40})"
     r"(?:(?P<suffix>[KMGTPE]i|[numkMGTPE])|[eE](?P<exponent>[+-]?[0-9]{1,2}))?",
@@ -22,7 +22,7 @@ _SYNTAX = re.compile(
 
 @lru_cache(maxsize=4_096)
 def parse(text: str) -> Fraction:
-    """Return the exact value of ``text``. Raises ValueError that says what a quantity looks like."""
+    """Return the exact value of ``text``. Raises ValueError with an example of the syntax."""
     match = _SYNTAX.fullmatch(text)
     if match is None:
         raise ValueError(
@@ -62,7 +62,7 @@ def format_cpu(millis: int) -> str:
 
 
 def format_bytes(count: int) -> str:
-    """Format bytes: 134217728 becomes "128Mi"; what is no multiple of a binary unit stays a plain number."""
+    """Format a byte count: 134217728 becomes "128Mi". Values that are not a multiple of 1024 get no unit."""
     for unit, power in reversed(_BINARY.items()):
         if count and count % 1024**power == 0:
             return f"{count // 1024**power}{unit}"
@@ -71,10 +71,10 @@ def format_bytes(count: int) -> str:
 
 @lru_cache(maxsize=4_096)
 def canonical(text: str) -> str:
-    """Return the spelling that Kubernetes stores: no fraction, and the largest unit of the same family that needs none.
+    """Return the form that Kubernetes stores: an integer with the largest possible unit of the same family.
 
-    "0.5" becomes "500m", "1024Mi" becomes "1Gi", "1000m" becomes "1", and "2e3" stays. Raises ValueError as ``parse``
-    does.
+    "0.5" becomes "500m", "1024Mi" becomes "1Gi", "1000m" becomes "1", and "2e3" is unchanged. Raises ValueError as
+    ``parse`` does.
     """
     value = parse(text)
     match = _SYNTAX.fullmatch(text)
@@ -102,7 +102,7 @@ def format_nanos(resource: str, amount_nanos: int) -> str:
 
 
 def _format(value: Fraction, *, binary: bool) -> str:
-    # What is no whole number of Ki is spelled as decimal at once: without a unit it would be read as that next time.
+    # Use decimal units unless the value is a multiple of 1Ki. A bare number would be parsed as decimal next time.
     if binary and value.denominator == 1 and value.numerator % 1024 == 0:
         return format_bytes(value.numerator) if value > 0 else "-" + format_bytes(-value.numerator)
     power = _decimal_power(value)
@@ -112,7 +112,7 @@ def _format(value: Fraction, *, binary: bool) -> str:
 
 
 def _decimal_power(value: Fraction) -> int:
-    """Return the largest multiple of three, between -9 and 18, that leaves ``value`` whole."""
+    """Return the largest exponent (a multiple of three from -9 to 18) that keeps the mantissa an integer."""
     return next(power for power in range(18, -10, -3) if (value / Fraction(10) ** power).denominator == 1)
 
 

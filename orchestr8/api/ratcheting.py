@@ -1,4 +1,4 @@
-"""Ratchet validation: a write is not refused for an error that the stored object already has in an unchanged field.
+"""Validation ratcheting: allow a write whose only errors are in unchanged fields and already exist in the store.
 
 Rules become stricter between releases. Without ratcheting, an object that an earlier release accepted could never be
 updated again, not even to remove a finalizer. Source: Kubernetes, "Validation ratcheting".

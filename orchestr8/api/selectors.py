@@ -1,6 +1,6 @@
-"""Parse and match label selectors (as text and as an object) and field selectors.
+"""Parse and match label selectors (in text and object form) and field selectors.
 
-A parsed selector is a tuple of requirements that all must hold. Source: the Kubernetes page "Labels and Selectors".
+A parsed selector is a tuple of requirements that must all be met. Source: the Kubernetes page "Labels and Selectors".
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ MAX_REQUIREMENTS = 256
 
 
 class Requirement(msgspec.Struct, frozen=True, gc=False):
-    """Hold one condition on labels. ``operator`` is one of In, NotIn, Exists, DoesNotExist, Gt and Lt."""
+    """One label requirement. ``operator`` is In, NotIn, Exists, DoesNotExist, Gt or Lt."""
 
     key: str
     operator: str
@@ -42,7 +42,7 @@ class Requirement(msgspec.Struct, frozen=True, gc=False):
 
 
 class Selector(msgspec.Struct, frozen=True, gc=False):
-    """Hold requirements that must all be met. Without requirements it selects everything, unless ``nothing`` is set."""
+    """Requirements that must all be met. An empty selector matches everything, unless ``nothing`` is set."""
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
@@ -58,9 +58,9 @@ NOTHING = Selector(nothing=True)
 
 
 def from_object(selector: LabelSelector | None) -> Selector:
-    """Return the selector of a LabelSelector. None selects nothing, an empty one everything.
+    """Convert a LabelSelector. None matches nothing, and an empty selector matches everything.
 
-    Raises BadRequest for an operator that Kubernetes does not know; validation refuses such objects before.
+    Raises BadRequest for an unknown operator, although validation rejects such objects earlier.
     """
     if selector is None:
         return NOTHING
@@ -85,7 +85,7 @@ def of_workload(selector: LabelSelector | Mapping[str, str] | None) -> Selector:
 
 
 def format_object(selector: LabelSelector | None) -> str:
-    """Return the text of a LabelSelector, as query parameters and a Scale's ``status.selector`` have it."""
+    """Format a LabelSelector as used in query parameters and in a Scale's ``status.selector``."""
     return str(from_object(selector)) if selector is not None else ""
 
 
@@ -95,7 +95,7 @@ _VALUE = re.compile(r"(?:[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?)?")
 
 
 def parse_labels(text: str) -> Selector:
-    """Parse ``a=b,c!=d,e in (f,g),h notin (i),j,!k,l>5``. Raises BadRequest that says where it cannot be read."""
+    """Parse ``a=b,c!=d,e in (f,g),h notin (i),j,!k,l>5``. Raises BadRequest that describes the syntax error."""
     reader = _Tokens(text)
     requirements: list[Requirement] = []
     while reader.peek() is not None:
@@ -198,12 +198,12 @@ def _text(requirement: Requirement) -> str:
 
 
 def _integer(text: str) -> float:
-    """Return the label's number. One that is no integer is NaN, which is neither greater nor less than anything."""
+    """Parse a label value as an integer. Return NaN otherwise, so that every comparison is false."""
     return int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else float("nan")
 
 
 class FieldTerm(msgspec.Struct, frozen=True, gc=False):
-    """Hold one condition on a field: it equals ``value`` or, when ``negated``, differs from it."""
+    """One field requirement: the field equals ``value`` or, if ``negated`` is set, differs from it."""
 
     field: str
     value: str
@@ -213,8 +213,7 @@ class FieldTerm(msgspec.Struct, frozen=True, gc=False):
 def parse_fields(text: str) -> tuple[FieldTerm, ...]:
     r"""Parse ``status.phase!=Failed,spec.nodeName=n1``. Raises BadRequest.
 
-    ``\,`` and ``\=`` stand for the characters themselves. Whether a kind can be selected by a field is for ``kinds`` to
-    say.
+    ``\,`` and ``\=`` are escapes for the literal characters. ``kinds`` checks whether a kind supports a field.
     """
     terms: list[FieldTerm] = []
     for part in re.split(r"(?<!\\),", text):
@@ -231,5 +230,5 @@ def parse_fields(text: str) -> tuple[FieldTerm, ...]:
 
 
 def matches_fields(terms: Iterable[FieldTerm], values: Mapping[str, str]) -> bool:
-    """Return whether all terms hold. ``values`` has the text of every field that the kind supports, "" when unset."""
+    """Return whether all terms match. ``values`` has every selectable field of the kind, with "" for unset ones."""
     return all((values.get(term.field, "") == term.value) != term.negated for term in terms)

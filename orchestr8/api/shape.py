@@ -1,6 +1,6 @@
-"""Describe a model class: its shape is read once from the annotations and kept.
+"""Introspection of model classes: each class's shape is derived from its annotations once and cached.
 
-Decoding, OpenAPI, strategic merge and unknown-field checks walk these shapes instead of each reading annotations anew.
+Decoding, OpenAPI, strategic merge and unknown-field checks all walk these shapes instead of the annotations.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ Scalar = Literal["string", "integer", "number", "boolean", "time", "bytes", "qua
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
-    """Describe the shape of a value.
+    """The shape of a value.
 
-    A "scalar" has a ``scalar`` type. An "object" has a class or, where only a schema describes it (a custom kind),
-    ``fields``; ``members`` answers for both. A "list" and a "map" have an ``item``. A "free" value may be any JSON,
-    which is kept as the original text when it is ``raw``.
+    A "scalar" has a ``scalar`` type. An "object" has a class, or ``fields`` if it is described only by a schema (a
+    custom kind); ``members`` handles both cases. A "list" or "map" has an ``item``. A "free" value can be any JSON, and
+    is kept as the original text if ``raw`` is set.
     """
 
     form: Form
@@ -41,9 +41,9 @@ class Shape:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FieldInfo:
-    """Describe a field of a class: its JSON name, its attribute, its shape and what ``fields.about`` says of it.
+    """A field of a model: its JSON name, attribute, shape and ``fields.about`` annotation.
 
-    A ``required`` field is always in our JSON. With ``atomic`` None the field's class says whether it is atomic.
+    A ``required`` field is always present in our JSON. If ``atomic`` is None, the field's class decides.
     """
 
     name: str
@@ -65,14 +65,15 @@ def fields_of(cls: type[ApiStruct]) -> dict[str, FieldInfo]:
     """Return the fields of ``cls`` by JSON name, in the order of declaration."""
     fields: dict[str, FieldInfo] = {}
     for field in msgspec.structs.fields(cls):
-        notes, inner = _peel(field.type)
+        notes, inner = _unwrap(field.type)
         extra = {key: value for note in notes for key, value in (note.extra or {}).items()}
         description = next((note.description for note in notes if note.description), "")
         fields[field.encode_name] = FieldInfo(
             name=field.encode_name,
             attribute=field.name,
             shape=_shape(inner, extra),
-            required=field.default_factory not in (msgspec.NODEFAULT, dict),  # dict: the form in which {} is kept
+            # msgspec stores a {} default as the factory dict
+            required=field.default_factory not in (msgspec.NODEFAULT, dict),
             description=description,
             zero_matters=bool(extra.get("zero_matters")),
             merge_key=extra.get("merge_key"),
@@ -98,28 +99,25 @@ def is_atomic(cls: type[ApiStruct]) -> bool:
 
 
 def reachable(roots: typing.Iterable[type[ApiStruct]]) -> list[type[ApiStruct]]:
-    """Return ``roots`` and every class below them, each once, in the order in which they are found."""
-    met: dict[type[ApiStruct], None] = {}
-    waiting = list(roots)
-    while waiting:
-        cls = waiting.pop(0)
-        if cls in met:
+    """Return ``roots`` and all classes nested in them, without duplicates, in breadth-first order."""
+    seen: dict[type[ApiStruct], None] = {}
+    queue = list(roots)
+    while queue:
+        cls = queue.pop(0)
+        if cls in seen:
             continue
-        met[cls] = None
+        seen[cls] = None
         for field in fields_of(cls).values():
             shape: Shape | None = field.shape
             while shape is not None:
                 if shape.cls is not None:
-                    waiting.append(shape.cls)
+                    queue.append(shape.cls)
                 shape = shape.item
-    return list(met)
+    return list(seen)
 
 
-def _peel(hint: Any) -> tuple[list[msgspec.Meta], Any]:
-    """Return an annotation's notes and the type under them. ``X
-
-    None`` counts as X.
-    """
+def _unwrap(hint: Any) -> tuple[list[msgspec.Meta], Any]:
+    """Return a type hint's annotations and the underlying type. ``X | None`` is treated as X."""
     notes: list[msgspec.Meta] = []
     while True:
         if typing.get_origin(hint) is Annotated:
@@ -147,10 +145,10 @@ _SCALARS: dict[type, Scalar] = {
 def _shape(hint: Any, extra: dict[str, Any]) -> Shape:
     origin = typing.get_origin(hint)
     if origin in (typing.Union, types.UnionType):
-        nouns = [
+        structs = [
             member for member in typing.get_args(hint) if isinstance(member, type) and issubclass(member, ApiStruct)
         ]
-        return Shape(form="object", cls=nouns[0]) if nouns else Shape(form="scalar", scalar="int-or-string")
+        return Shape(form="object", cls=structs[0]) if structs else Shape(form="scalar", scalar="int-or-string")
     if origin is tuple:
         return Shape(form="list", item=_item(typing.get_args(hint)[0]))
     if origin is dict:
@@ -166,5 +164,5 @@ def _shape(hint: Any, extra: dict[str, Any]) -> Shape:
 
 
 def _item(hint: Any) -> Shape:
-    notes, inner = _peel(hint)
+    notes, inner = _unwrap(hint)
     return _shape(inner, {key: value for note in notes for key, value in (note.extra or {}).items()})

@@ -1,7 +1,7 @@
-"""Read what objects say of themselves in ``status.conditions``, whatever their kind.
+"""Helpers for reading ``status.conditions`` of any kind.
 
-What only one kind is asked is a property of its class: ``pod.has_finished``, ``node.is_ready``. The command line has
-plain JSON documents. It asks here too, because this module loads no classes: so it starts at once.
+Kind-specific checks are properties of the model, such as ``pod.has_finished`` and ``node.is_ready``. The CLI works with
+plain JSON documents and uses this module because it imports no models, which keeps startup fast.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C", bound=Any)
 
-# The phases of a pod that are its last: nothing of it runs any more, or will.
+# Terminal pod phases: no container is running or will be restarted.
 FINISHED_PHASES = ("Succeeded", "Failed")
 
 
@@ -24,33 +24,33 @@ def find_condition(obj: Any, *types: str) -> Any | None:
 
 
 def condition_status(obj: Any, type_: str) -> str:
-    """Return True, False or Unknown; Unknown also when the object does not have the condition."""
+    """Return the condition's status (True, False or Unknown), or Unknown if the condition is missing."""
     condition = find_condition(obj, type_)
     return condition.status if condition is not None else "Unknown"
 
 
 def has_condition(obj: Any, type_: str) -> bool:
-    """Return whether the object has the condition, and it is True."""
+    """Return whether the object has the condition with status True."""
     return condition_status(obj, type_) == "True"
 
 
 def replace_condition(conditions: Iterable[C], new: C) -> tuple[C, ...]:
-    """Return the conditions with ``new`` in place of the one of its type. Without such a one it comes last."""
+    """Return the conditions with ``new`` replacing the condition of its type, or appended if there is none."""
     by_type = {condition.type: condition for condition in conditions}
     return tuple({**by_type, new.type: new}.values())
 
 
 def transition_time(before: Any | None, status: str | None, now: datetime) -> datetime:
-    """Return since when a condition has this status: ``now`` if it has changed.
+    """Return a condition's lastTransitionTime, which is ``now`` if the status has changed.
 
-    ``before`` is the same condition as it was.
+    ``before`` is the previous state of the condition.
     """
     since: datetime | None = before.last_transition_time if before is not None and before.status == status else None
     return since or now
 
 
 def document_is_ready(document: Mapping[str, Any]) -> bool:
-    """Return whether a pod or node, as a plain JSON document, says that it is ready."""
+    """Return whether a pod or node, given as a plain JSON document, is ready."""
     conditions = (document.get("status") or {}).get("conditions") or ()
     return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
 

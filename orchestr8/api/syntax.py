@@ -1,7 +1,7 @@
 """Check the syntax of names, label keys and values, ports and addresses.
 
-Each check returns "" when the text is fine, else what it must look like. Sources: RFC 1123, RFC 1035, and the
-Kubernetes pages "Object Names and IDs" and "Labels and Selectors".
+Each check returns "" for valid input, and otherwise a message that describes the required syntax. Sources: RFC 1123,
+RFC 1035, and the Kubernetes pages "Object Names and IDs" and "Labels and Selectors".
 """
 
 from __future__ import annotations
@@ -58,19 +58,19 @@ def subdomain(text: str) -> str:
 
 
 def search_domain(text: str) -> str:
-    """Check a search domain of a resolv.conf. It may have underscores, and end with or be the root's dot."""
+    """Check a resolv.conf search domain. Underscores, a trailing dot and a lone dot are allowed."""
     return "" if text == "." else subdomain(text.removesuffix(".").replace("_", "a"))
 
 
 def word(text: str) -> str:
-    """Check a word of a settings file in which several words stand on a line."""
+    """Check a single token for a whitespace-separated configuration file."""
     return "" if _WORD.fullmatch(text) else "must be printable ASCII characters without spaces"
 
 
 def path_segment(text: str) -> str:
-    """Check a segment of a URL's path, such as the name of the role ``system:node``."""
+    """Check a URL path segment, such as the role name ``system:node``."""
     if text in (".", "..") or "/" in text or "%" in text:
-        return "must not be '.' or '..', nor hold '/' or '%'"
+        return "must not be '.' or '..', or contain '/' or '%'"
     return ""
 
 
@@ -97,7 +97,7 @@ def label_value(text: str) -> str:
 
 
 def data_key(text: str) -> str:
-    """Check a key of a ConfigMap or Secret, which can become a file's name."""
+    """Check a ConfigMap or Secret key, which can become a file name."""
     if len(text) > 253:
         return "must be no more than 253 characters"
     if not _DATA_KEY.fullmatch(text):
@@ -137,7 +137,7 @@ def network(text: str) -> str:
     try:
         parse_network(text)
     except ValueError:
-        return "must be a valid network with its prefix length (such as 10.9.8.0/24)"
+        return "must be a valid CIDR (such as 10.9.8.0/24)"
     return ""
 
 

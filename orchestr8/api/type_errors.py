@@ -1,7 +1,7 @@
-"""Find every value of an object that has the wrong type, with its path.
+"""Find all values of the wrong type in an object, with their paths.
 
-The typed conversion stops at the first. Where it fails it is asked again here, for smaller and smaller parts of the
-value; what is right costs one question however large it is.
+msgspec's conversion stops at the first error. This module repeats the conversion on smaller and smaller parts of the
+failing value. A valid part costs a single conversion, however large it is.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from orchestr8.api.fields import ApiStruct
 from orchestr8.api.shape import Shape, fields_of
 from orchestr8.limits import FIELD_ERRORS
 
-# What the conversion says of a value that stands in a certain place; None when it is right.
-_Ask = Callable[[Any], str | None]
+# Converts a value at a specific position and returns the error, or None if the value is valid.
+_Check = Callable[[Any], str | None]
 
-_WORDS = {
+_JSON_TYPE_NAMES = {
     "int": "integer",
     "str": "string",
     "bool": "boolean",
@@ -32,44 +32,44 @@ _WORDS = {
 
 
 def type_errors(cls: type[ApiStruct], value: dict[str, Any]) -> list[str]:
-    """Return a message such as ``spec.replicas: expected integer, got string`` for each value of a wrong type.
+    """Return a message such as ``spec.replicas: expected integer, got string`` for each type error.
 
-    There are no more messages than one answer may list. ``value`` holds only fields that ``cls`` has.
+    The result is limited to the maximum number of errors per response. ``value`` must have no unknown fields.
     """
-    return list(islice(_in_object(cls, value, ""), FIELD_ERRORS))
+    return list(islice(_object_errors(cls, value, ""), FIELD_ERRORS))
 
 
 def json_type_name(name: str) -> str:
     """Return the JSON name of a Python type."""
-    return _WORDS.get(name, name)
+    return _JSON_TYPE_NAMES.get(name, name)
 
 
-def _in_object(cls: type[ApiStruct], value: dict[str, Any], path: str) -> Iterator[str]:
+def _object_errors(cls: type[ApiStruct], value: dict[str, Any], path: str) -> Iterator[str]:
     for name, field in fields_of(cls).items():
         if name in value:
             field_path = f"{path}.{name}" if path else name
-            yield from _in_value(field.shape, value[name], field_path, _asker(cls, name))
+            yield from _value_errors(field.shape, value[name], field_path, _field_checker(cls, name))
 
 
-def _in_value(shape: Shape, value: Any, path: str, ask: _Ask) -> Iterator[str]:
-    error = ask(value)
+def _value_errors(shape: Shape, value: Any, path: str, check: _Check) -> Iterator[str]:
+    error = check(value)
     if error is None:
         return
     inside: Iterator[str] = iter(())
     if shape.form == "object" and isinstance(value, dict):
         assert shape.cls is not None
-        inside = _in_object(shape.cls, value, path)
+        inside = _object_errors(shape.cls, value, path)
     elif shape.form == "list" and isinstance(value, list):
         inside = (
             each
             for index, item in enumerate(value)
-            for each in _in_value(_item(shape), item, f"{path}[{index}]", lambda item: ask([item]))
+            for each in _value_errors(_item(shape), item, f"{path}[{index}]", lambda item: check([item]))
         )
     elif shape.form == "map" and isinstance(value, dict):
         inside = (
             each
             for key, item in value.items()
-            for each in _in_value(_item(shape), item, f"{path}.{key}", lambda item: ask({"": item}))
+            for each in _value_errors(_item(shape), item, f"{path}.{key}", lambda item: check({"": item}))
         )
     first = next(inside, None)
     yield first or f"{path}: {error}"
@@ -81,18 +81,18 @@ def _item(shape: Shape) -> Shape:
     return shape.item
 
 
-def _asker(cls: type[ApiStruct], name: str) -> _Ask:
-    def ask(value: Any) -> str | None:
+def _field_checker(cls: type[ApiStruct], name: str) -> _Check:
+    def check(value: Any) -> str | None:
         try:
             msgspec.convert({name: value}, cls)
         except msgspec.ValidationError as error:
-            return _in_words(str(error))
+            return _reword(str(error))
         return None
 
-    return ask
+    return check
 
 
-def _in_words(message: str) -> str:
+def _reword(message: str) -> str:
     """Reword msgspec's message: ``Expected `int`, got `str` - at ...`` becomes ``expected integer, got string``."""
     text = re.sub(
         r"`([^`]*)`",

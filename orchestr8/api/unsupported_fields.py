@@ -1,8 +1,8 @@
-"""List the fields that Kubernetes knows and this version does not carry out: each is named in a warning.
+"""Kubernetes fields that this version does not implement. Using one causes a warning or an error.
 
-Nodes and controllers refuse what would be unsafe, or plainly wrong, to ignore: isolation that was asked for, data that
-would not be where it should be, a probe that nobody would run (docs/reference/unsupported-fields.md). All else has no
-effect. THE table to shorten when a field starts to work.
+A field is rejected if ignoring it would be unsafe or clearly wrong: missing isolation, data stored in the wrong place,
+or a probe that never runs (docs/reference/unsupported-fields.md). The other fields have no effect. Remove a field from
+these tables when you implement it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PRODUCT = "orchestr8"
 
 
 def _is_set(value: Any) -> bool:
-    """Return whether the value is set and asks for something."""
+    """Return whether the value is set and not empty or false."""
     return value not in (None, False, "", {}, [])
 
 
@@ -43,10 +43,10 @@ def _other_than(*harmless: Any) -> Callable[[Any], bool]:
 
 
 class UnsupportedField(msgspec.Struct, frozen=True):
-    """Describe a field that is not carried out.
+    """A field that is not implemented.
 
-    ``path`` is relative to the pod's spec; ``[]`` stands for each item of a list. ``why`` completes a sentence after
-    "because".
+    ``path`` is relative to the pod's spec, and ``[]`` stands for each item of a list. ``why`` is a clause that could
+    follow "because".
     """
 
     path: str
@@ -76,74 +76,81 @@ _SOURCES = (
     "storageos",
     "vsphereVolume",
 )
-# On a node without SELinux they mean nothing in Kubernetes either; on one with it the runtime labels each container.
+# Kubernetes also ignores these on nodes without SELinux. With SELinux, the runtime labels each container itself.
 _SELINUX = "SELinux labels are not set"
 
 _POD = (
-    UnsupportedField("os.name", "refuse", "only Linux nodes exist", _other_than("linux")),
+    UnsupportedField("os.name", "refuse", "only Linux nodes are supported", _other_than("linux")),
     UnsupportedField(
         "securityContext.sysctls[].name",
         "refuse",
-        f"unsafe sysctl; only these are kept apart from other pods: {', '.join(SAFE_SYSCTLS)}",
+        f"unsafe sysctl; only these are isolated from other pods: {', '.join(SAFE_SYSCTLS)}",
         lambda name: not is_safe_sysctl(name),
     ),
     *(
         UnsupportedField(
             f"dnsConfig.options[].{part}",
             "warn",
-            "an option of resolv.conf is one word",
+            "a resolv.conf option must be a single word",
             lambda text: bool(text and syntax.word(text)),
         )
         for part in ("name", "value")
     ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
     UnsupportedField(
-        "securityContext.supplementalGroupsPolicy", "refuse", "groups of the image count", _other_than("Merge")
+        "securityContext.supplementalGroupsPolicy",
+        "refuse",
+        "the image's groups are always merged",
+        _other_than("Merge"),
     ),
     UnsupportedField("securityContext.seLinuxChangePolicy", "warn", _SELINUX),
-    UnsupportedField("evictionResponders", "warn", "evictions are not announced"),
-    UnsupportedField("schedulingGroup", "warn", "pods are scheduled one by one"),
-    *(UnsupportedField(f"volumes[].{source}", "refuse", "volumes of this kind are not mounted") for source in _SOURCES),
-    UnsupportedField("volumes[].csi", "warn", "nodes call no CSI driver, so the pod will not start"),
-    UnsupportedField("volumes[].emptyDir.medium", "refuse", "huge pages are not mounted", _other_than("Memory")),
+    UnsupportedField("evictionResponders", "warn", "eviction responders are not notified"),
+    UnsupportedField("schedulingGroup", "warn", "pods are scheduled individually"),
+    *(UnsupportedField(f"volumes[].{source}", "refuse", "this volume type cannot be mounted") for source in _SOURCES),
+    UnsupportedField("volumes[].csi", "warn", "nodes do not call CSI drivers, so the pod will not start"),
+    UnsupportedField("volumes[].emptyDir.medium", "refuse", "huge pages cannot be mounted", _other_than("Memory")),
     UnsupportedField(
         "volumes[].ephemeral.volumeClaimTemplate.spec.volumeMode",
         "refuse",
-        "volumes are folders",
+        "volumes are directories",
         _other_than("Filesystem"),
     ),
-    UnsupportedField("volumes[].emptyDir.mode", "warn", "an emptyDir is open to every user of the pod"),
+    UnsupportedField("volumes[].emptyDir.mode", "warn", "an emptyDir is accessible to every user in the pod"),
 )
 
 _CONTAINER = (
     UnsupportedField(
         "ports[].hostIP",
         "warn",
-        "IPv6's loopback leads to no pod; use 127.0.0.1",
+        "the IPv6 loopback address is not forwarded to pods; use 127.0.0.1",
         lambda value: value == "::1",
     ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
     UnsupportedField("volumeDevices", "refuse", "block devices are not passed to containers yet"),
-    UnsupportedField("volumeMounts[].bindMountOptions", "warn", "mounts have their default options"),
-    UnsupportedField("env[].valueFrom.fileKeyRef", "refuse", "values cannot come from files of a volume yet"),
-    UnsupportedField("restartPolicyRules", "warn", "the pod's restartPolicy decides"),
+    UnsupportedField("volumeMounts[].bindMountOptions", "warn", "mounts always use the default options"),
+    UnsupportedField("env[].valueFrom.fileKeyRef", "refuse", "values cannot be read from files in a volume yet"),
+    UnsupportedField("restartPolicyRules", "warn", "only the pod's restartPolicy applies"),
 )
 
 _INIT_CONTAINER = (
     UnsupportedField(
-        "restartPolicy", "warn", "the pod's restartPolicy decides", _other_than("Always")
+        "restartPolicy", "warn", "only the pod's restartPolicy applies", _other_than("Always")
     ),  # Always: a sidecar
 )
-_MAIN_CONTAINER = (UnsupportedField("restartPolicy", "warn", "the pod's restartPolicy decides"),)
+_MAIN_CONTAINER = (UnsupportedField("restartPolicy", "warn", "only the pod's restartPolicy applies"),)
 
 _CLAIM = (
-    UnsupportedField("volumeMode", "refuse", "volumes are folders, not raw devices", _other_than("Filesystem")),
-    UnsupportedField("dataSource", "refuse", "volumes cannot be made from others; see `orchestr8 volume restore`"),
-    UnsupportedField("dataSourceRef", "refuse", "volumes cannot be made from others; see `orchestr8 volume restore`"),
-    UnsupportedField("volumeAttributesClassName", "warn", "volumes have no attributes that can be changed"),
+    UnsupportedField(
+        "volumeMode", "refuse", "volumes are directories, not raw block devices", _other_than("Filesystem")
+    ),
+    UnsupportedField("dataSource", "refuse", "volumes cannot be cloned; see `orchestr8 volume restore`"),
+    UnsupportedField("dataSourceRef", "refuse", "volumes cannot be cloned; see `orchestr8 volume restore`"),
+    UnsupportedField("volumeAttributesClassName", "warn", "volumes have no modifiable attributes"),
 )
 _PERSISTENT_VOLUME = (
-    UnsupportedField("volumeMode", "refuse", "volumes are folders, not raw devices", _other_than("Filesystem")),
+    UnsupportedField(
+        "volumeMode", "refuse", "volumes are directories, not raw block devices", _other_than("Filesystem")
+    ),
     UnsupportedField(
         "persistentVolumeReclaimPolicy",
         "refuse",
@@ -151,12 +158,14 @@ _PERSISTENT_VOLUME = (
         _other_than("Retain", "Delete"),
     ),
     *(
-        UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes are mounted")
+        UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes can be mounted")
         for source in volume_rules.sources_of_others()
     ),
 )
 _AUTOSCALER = tuple(
-    UnsupportedField(f"metrics[].{source}.name", "refuse", "nodes measure cpu and memory", _other_than("cpu", "memory"))
+    UnsupportedField(
+        f"metrics[].{source}.name", "refuse", "nodes only measure cpu and memory", _other_than("cpu", "memory")
+    )
     for source in ("resource", "containerResource")
 )
 
@@ -178,16 +187,16 @@ NOT_RUN_POD: tuple[UnsupportedField, ...] = (
     ),
 )
 _JOB = (
-    UnsupportedField("scheduling", "warn", "pods are scheduled one by one"),
+    UnsupportedField("scheduling", "warn", "pods are scheduled individually"),
     *_with_prefix("template.spec.", NOT_RUN_POD),
 )
 
 
 def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
-    """Return warnings about fields of ``obj`` that have no effect, and causes to refuse it for."""
+    """Return warnings for the fields of ``obj`` that have no effect, and causes for those that are rejected."""
     match obj:
         case Pod():
-            return _judge_pod(obj.spec)
+            return _check_pod(obj.spec)
         case Deployment() | ReplicaSet() | StatefulSet() | DaemonSet() | ReplicationController():
             return _apply_rules(NOT_RUN_POD, obj.spec.template.spec, "spec.template.spec")
         case Job():
@@ -206,7 +215,7 @@ def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
 
 
 @cached_by_content
-def _judge_pod(spec: PodSpec) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
+def _check_pod(spec: PodSpec) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
     return _apply_rules(NOT_RUN_POD, spec, "spec")
 
 
@@ -215,7 +224,7 @@ def _apply_rules(
 ) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
     value = codec.to_builtins(spec)
     warnings: list[str] = []
-    refusals: list[Cause] = []
+    rejections: list[Cause] = []
     for rule in rules:
         for path, field_value in _find(value, _steps(rule.path), prefix):
             if not rule.concerns(field_value):
@@ -223,10 +232,10 @@ def _apply_rules(
             if rule.action == "warn":
                 warnings.append(f"{path} has no effect on {PRODUCT}: {rule.why}")
             else:
-                refusals.append(
+                rejections.append(
                     Cause(path, f"Forbidden: not supported by {PRODUCT}: {rule.why}", "FieldValueForbidden")
                 )
-    return tuple(warnings), tuple(refusals)
+    return tuple(warnings), tuple(rejections)
 
 
 @cache

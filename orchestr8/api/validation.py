@@ -1,7 +1,7 @@
-"""Validate objects: every broken rule is one Cause that names the field as the user wrote it.
+"""Validate objects. Each violated rule yields one Cause with the field path as the user wrote it.
 
-Objects must have their defaults. Each kind has its rules in its own file; they follow the Kubernetes API reference.
-Updates are ratcheted (ratcheting.py): only the fields that change must satisfy the current rules.
+Objects must already be defaulted. Each kind's rules are in its own module and follow the Kubernetes API reference.
+Updates are ratcheted (ratcheting.py): only changed fields must satisfy the current rules.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ T = TypeVar("T", bound=Object)
 
 
 def validate_create(obj: Object) -> tuple[Cause, ...]:
-    """Return a cause for every rule that a new object breaks."""
+    """Return the validation errors of a new object."""
     errors = FieldErrors()
     _check(errors, obj)
     kind = kinds.find_by_class(type(obj))
@@ -37,7 +37,7 @@ def validate_create(obj: Object) -> tuple[Cause, ...]:
 
 
 def validate_update(old: Object, new: Object) -> tuple[Cause, ...]:
-    """Return a cause for every rule that ``new`` breaks, in a changed field or as the successor of ``old``."""
+    """Return the errors in the changed fields of ``new``, and any changes from ``old`` that are not allowed."""
     errors = FieldErrors()
     check_metadata_update(errors, old, new)
     errors.include(_check_changed_fields(_check, old, new))
@@ -53,18 +53,18 @@ def validate_mutation(original: Object, mutated: Object) -> tuple[Cause, ...]:
 
 
 def validate_ephemeral_containers(old: Pod, new: Pod) -> tuple[Cause, ...]:
-    """Return a cause for every rule that the ephemeral containers of ``new`` break, given those of ``old``."""
+    """Return the validation errors of an update to a pod's ephemeral containers."""
     causes = _check_changed_fields(lambda errors, pod: check_ephemeral(errors, pod.spec), old, new)
     return (*_check_transition(check_added, old, new), *causes)
 
 
 def validate_resize(old: Pod, new: Pod) -> tuple[Cause, ...]:
-    """Return a cause for every rule that the resources of ``new`` break, given those of ``old``."""
+    """Return the validation errors of a pod resize."""
     return (*_check_transition(check_resize, old, new), *_check_changed_fields(check_pod, old, new))
 
 
 def with_current_defaults(stored: T) -> T:
-    """Return a stored object as an update without changes would store it. An earlier release set other defaults."""
+    """Return a stored object as a no-op update would store it. An earlier release may have set other defaults."""
     updated: T = keep_stored_templates(stored, apply_defaults(stored))
     return updated
 

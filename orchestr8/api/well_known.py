@@ -1,10 +1,10 @@
-"""Name labels, taints, annotations and types of Secrets that several parts of the program write or read.
+"""Well-known labels, taints, annotations and Secret types that several components use.
 
-This module loads nothing, so that the command line can use it. Source: Kubernetes, "Well-Known Labels, Annotations and
+This module has no imports, so the CLI can use it cheaply. Source: Kubernetes, "Well-Known Labels, Annotations and
 Taints".
 """
 
-# Labels of nodes
+# Node labels
 HOSTNAME_LABEL = "kubernetes.io/hostname"
 OS_LABEL = "kubernetes.io/os"
 ARCHITECTURE_LABEL = "kubernetes.io/arch"
@@ -12,13 +12,13 @@ INSTANCE_TYPE_LABEL = "node.kubernetes.io/instance-type"
 ZONE_LABEL = "topology.kubernetes.io/zone"
 REGION_LABEL = "topology.kubernetes.io/region"
 
-# Label of the proxies for Ingresses and Gateways. In kube-system, a pod that has it belongs to its node.
+# Label of the Ingress and Gateway proxies. In kube-system, a pod with this label belongs to its node.
 PROXY_LABEL = "orchestr8.io/ingress"
 
-# Annotation of a node that is to be uncordoned after a reboot: the boot ID that it had before
+# Annotation of a node that should be uncordoned after a reboot. The value is the boot ID before the reboot.
 REBOOTS_FROM = "orchestr8.io/reboots-from"
 
-# Taints of nodes
+# Node taints
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 UNREACHABLE_TAINT = "node.kubernetes.io/unreachable"
 UNSCHEDULABLE_TAINT = "node.kubernetes.io/unschedulable"
@@ -34,7 +34,7 @@ DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
-# Annotations that pass neither from a Deployment to its ReplicaSet, nor back in a rollback
+# Annotations that are not copied from a Deployment to its ReplicaSet, or back during a rollback
 NOT_OF_A_REVISION = frozenset(
     {
         "kubectl.kubernetes.io/last-applied-configuration",
@@ -47,10 +47,10 @@ NOT_OF_A_REVISION = frozenset(
 )
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
-DNS_ALIASES = "orchestr8.io/dns-aliases"  # of a Service: more names in its namespace, separated by commas
-FILL_FROM_IMAGE = "orchestr8.io/fill-from-image"  # of a pod: names of its volumes, separated by commas
+DNS_ALIASES = "orchestr8.io/dns-aliases"  # on a Service: comma-separated extra names in its namespace
+FILL_FROM_IMAGE = "orchestr8.io/fill-from-image"  # on a pod: comma-separated volume names
 
-# Types of Secrets
+# Secret types
 TLS_SECRET = "kubernetes.io/tls"
 BASIC_AUTH_SECRET = "kubernetes.io/basic-auth"
 DOCKER_CFG_SECRET = "kubernetes.io/dockercfg"

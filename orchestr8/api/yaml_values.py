@@ -1,11 +1,11 @@
-"""Read and write YAML as kubectl does, so that a manifest means the same to both. Pure.
+"""Read and write YAML as kubectl does, so that a manifest means the same to both tools. Pure.
 
-kubectl's library knows YAML 1.1's words (``yes``, ``off``, ``0644``) and 1.2's octal numbers (``0o644``), but no
-numbers of base 60: ``8:30`` is text. Values are those that JSON has. Source: go-yaml 2 (resolve.go), and what kubectl
-itself answers: ``tests/unit/api/test_yaml_by_kubectl.py``.
+kubectl's library supports YAML 1.1's plain scalars (``yes``, ``off``, ``0644``) and YAML 1.2's octal numbers
+(``0o644``), but not base-60 numbers, so ``8:30`` is a string. Only JSON values are produced. Sources: go-yaml 2
+(resolve.go) and kubectl's own output (``tests/unit/api/test_yaml_by_kubectl.py``).
 
-Values are made from libyaml's events, not from its composed nodes: composing recurses in C and would end the process
-on a text that is nested very deeply, and an alias could unfold a few bytes to gigabytes.
+Values are built from libyaml's events rather than its composed nodes. Composing recurses in C and would crash the
+process on very deeply nested input, and aliases could expand a few bytes to gigabytes.
 """
 
 from __future__ import annotations
@@ -21,29 +21,30 @@ import yaml
 
 from orchestr8.api import base64_text
 
-_INDENTED = "it is indented otherwise than what it belongs to, or the text before it lacks quotes"
-_UNCLOSED = "a bracket that is not closed, or a comma is missing"
-_TAB = "a tab, where YAML takes only spaces"
-_PLAIN = {
-    "mapping values are not allowed in this context": "a second colon: put the text that holds it in quotes, or is the"
-    " line indented too far?",
-    "did not find expected key": _INDENTED,
-    "did not find expected '-' indicator": _INDENTED,
+_BAD_INDENT = "inconsistent indentation, or the preceding value needs quotes"
+_UNCLOSED = "a bracket is not closed, or a comma is missing"
+_TAB = "found a tab; YAML allows only spaces here"
+_EXPLANATIONS = {
+    "mapping values are not allowed in this context": (
+        "unexpected colon: quote the value that contains it, or check whether the line is indented too far"
+    ),
+    "did not find expected key": _BAD_INDENT,
+    "did not find expected '-' indicator": _BAD_INDENT,
     "did not find expected ',' or ']'": _UNCLOSED,
     "did not find expected ',' or '}'": _UNCLOSED,
-    "could not find expected ':'": "a key without a colon, or a text that is not indented",
-    "found unexpected end of stream": "a quotation mark that is not closed",
-    "found unknown escape character": "\\ has a meaning within double quotes: use single ones",
+    "could not find expected ':'": "a key has no colon, or a continuation line is not indented",
+    "found unexpected end of stream": "a quotation mark is not closed",
+    "found unknown escape character": "\\ starts an escape sequence inside double quotes: use single quotes",
     "found a tab character that violates indentation": _TAB,
 }
 _AT_BEGINNING = "found character that cannot start any token"
 _AFTER_BEGINNING = "did not find expected alphabetic or numeric character"  # of an alias or anchor
-_TOO_DEEP = "exceeded maximum nesting depth"  # libyaml reads ahead of what counts the levels
+_TOO_DEEP = "exceeded maximum nesting depth"  # libyaml reads ahead of our own depth check
 
 
 def explained(text: str, error: yaml.MarkedYAMLError, depth: int) -> tuple[int, str]:
-    """Return the line of the error and what is wrong there. ``depth`` is how deeply the text may be nested."""
-    problem, mark = error.problem or "this is not YAML", error.problem_mark
+    """Return the line number and a readable description of the error. ``depth`` is the nesting limit."""
+    problem, mark = error.problem or "invalid YAML", error.problem_mark
     if mark is None:
         return 1, problem
     line = mark.line + 1
@@ -51,10 +52,10 @@ def explained(text: str, error: yaml.MarkedYAMLError, depth: int) -> tuple[int, 
         return line, f"nested deeper than {depth} levels"
     if problem in (_AT_BEGINNING, _AFTER_BEGINNING):
         character = text[mark.index - (problem == _AFTER_BEGINNING)]
-        return line, _TAB if character == "\t" else f"a text that begins with {character} must be in quotes"
-    if "is not closed" in _PLAIN.get(problem, "") and error.context_mark is not None:
+        return line, _TAB if character == "\t" else f"a value that starts with {character} must be quoted"
+    if "is not closed" in _EXPLANATIONS.get(problem, "") and error.context_mark is not None:
         line = error.context_mark.line + 1
-    return line, _PLAIN.get(problem, problem)
+    return line, _EXPLANATIONS.get(problem, problem)
 
 
 _CORE = "tag:yaml.org,2002:"
@@ -67,13 +68,13 @@ _WORDS: dict[str, Any] = {
     **dict.fromkeys(("-.inf", "-.Inf", "-.INF"), -math.inf),
 }
 _INTEGER = re.compile(r"([-+]?)(?:0[xX]([0-9a-fA-F]+)|0[bB]([01]+)|0[oO]?([0-7]+)|(0|[1-9][0-9]*))")
-_DIGITS = 4_000  # Python refuses to read many more
+_DIGITS = 4_000  # Python's int() rejects strings that are much longer
 _BASES = (16, 2, 8, 10)
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _FLOAT_WITHOUT_ZERO = re.compile(r"\.[0-9]+(_[0-9]+)*([eE][-+]?[0-9]+)?")
 _ONE_LINE = 1 << 30  # characters
 _INT64, _UINT64 = 2**63, 2**64
-_REPEATED_CHARS, _VALUE_CHARS = 16 * 1024 * 1024, 16  # a value counts as so many, beside its text
+_REPEATED_CHARS, _VALUE_CHARS = 16 * 1024 * 1024, 16  # each value costs _VALUE_CHARS in addition to its text
 Pairs = list[tuple[str, Any, int]]  # key, value, line
 
 
@@ -87,7 +88,7 @@ class YamlError(ValueError):
 
 @dataclass(slots=True)
 class Repetitions:
-    """Counts what aliases have repeated in one file, however many documents it has."""
+    """The amount of data that aliases have expanded to in one file, across all its documents."""
 
     chars: int = 0
 
@@ -101,11 +102,11 @@ def documents(
     object_of: Callable[[Pairs], dict[str, Any]],
     repeated: Repetitions | None = None,
 ) -> Iterator[tuple[int, Any]]:
-    """Yield each document of a text with its line. Raises YamlError.
+    """Yield the line number and value of each document. Raises YamlError.
 
-    ``depth`` and ``values`` limit how deeply a document is nested and how many values it has, with aliases written out.
-    ``object_of`` makes an object of its pairs and decides about duplicate keys. ``repeated`` is shared by the parts of
-    a file that is read piece by piece.
+    ``depth`` and ``values`` limit a document's nesting and number of values, after aliases are expanded. ``object_of``
+    builds an object from its pairs and handles duplicate keys. ``repeated`` is shared between the parts of a file that
+    is parsed incrementally.
     """
     try:
         events = yaml.parse(text, Loader=yaml.CSafeLoader)
@@ -114,11 +115,11 @@ def documents(
         raise YamlError(*explained(text, error, depth)) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, text.find(chr(error.character))) + 1 if isinstance(error.character, int) else 1
-        raise YamlError(line, f"the character U+{error.character:04X} has no place in YAML") from error
+        raise YamlError(line, f"the character U+{error.character:04X} is not allowed in YAML") from error
 
 
 def resolve_word(word: str) -> Any:
-    """Return the value of an unquoted word: None, a bool, an int, a float or text."""
+    """Return the value of an unquoted scalar: None, a bool, an int, a float or a string."""
     if word in _WORDS:
         return _WORDS[word]
     if word[0] == ".":
@@ -137,14 +138,14 @@ def resolve_word(word: str) -> Any:
 
 
 def json_number(value: float) -> float:
-    """Return a number as it arrives when kubectl has sent it: a whole number is an integer if 64 bits can hold it."""
+    """Return a number as kubectl would send it: whole numbers are integers if they fit in 64 bits."""
     if isinstance(value, int):
         return value if -_INT64 <= value < _INT64 else float(value)
     return int(value) if value.is_integer() and -_INT64 < value < _INT64 else value
 
 
 def dump(value: Any) -> str:
-    """Write YAML that every reader understands in the same way and people can edit. Lines of a text stay lines."""
+    """Write unambiguous YAML that is easy to edit. Multi-line strings are written as blocks."""
     text: str = yaml.dump(
         value, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=_ONE_LINE
     )
@@ -152,7 +153,7 @@ def dump(value: Any) -> str:
 
 
 class _Dumper(yaml.CSafeDumper):
-    """Quote text that only kubectl would take for something else: ``y``, ``1e3``, ``0o644``."""
+    """Dumper that also quotes strings that only kubectl would misread, such as ``y``, ``1e3`` and ``0o644``."""
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
@@ -162,7 +163,7 @@ class _Dumper(yaml.CSafeDumper):
             and implicit[0]
             and not isinstance(resolve_word(value), str)
         ):
-            return f"{_CORE}null"  # any but that of a text
+            return f"{_CORE}null"  # any tag other than str forces quoting
         return tag
 
     def ignore_aliases(self, data: Any) -> bool:
@@ -191,7 +192,7 @@ class _Reader:
         self._depth, self._values, self._aliases = depth, values, aliases
         self._object_of = object_of
         self._repeated = repeated
-        self._anchors: dict[str, tuple[Any, int, int]] = {}  # the value, and how many values and characters it is
+        self._anchors: dict[str, tuple[Any, int, int]] = {}  # the value, and its size in values and characters
         self._counted = self._chars = 0
 
     def documents(self) -> Iterator[tuple[int, Any]]:
@@ -204,7 +205,7 @@ class _Reader:
 
     def _value(self, event: Any, depth: int) -> Any:
         if isinstance(event, yaml.AliasEvent):
-            return self._aliased(event)
+            return self._expand_alias(event)
         before, chars_before = self._counted, self._chars
         self._count(event, 1)
         if isinstance(event, yaml.ScalarEvent):
@@ -224,8 +225,8 @@ class _Reader:
 
     def _mapping(self, depth: int) -> dict[str, Any]:
         pairs: Pairs = []
-        brought: set[str] = set()  # by <<: a key that comes after it may say otherwise
-        valid_from: dict[str, int] = {}  # pairs of this name before this position were replaced
+        merged_keys: set[str] = set()  # keys merged by <<, which a later key may override
+        valid_from: dict[str, int] = {}  # pairs with this key before this position were overridden
         while not isinstance(key := next(self._events), yaml.MappingEndEvent):
             merges = (
                 isinstance(key, yaml.ScalarEvent)
@@ -235,23 +236,23 @@ class _Reader:
             name = _key(self._value(key, depth + 1), _line(key))
             value = self._value(next(self._events), depth + 1)
             added = _merged(value, _line(key)) if merges else {name: value}
-            if merges or name in brought:
+            if merges or name in merged_keys:
                 valid_from |= dict.fromkeys(added, len(pairs))
             if merges:
-                brought.update(added)
+                merged_keys.update(added)
             else:
-                brought.discard(name)
+                merged_keys.discard(name)
             pairs += [(each, item, _line(key)) for each, item in added.items()]
         if valid_from:
             pairs = [pair for at, pair in enumerate(pairs) if at >= valid_from.get(pair[0], 0)]
         return self._object_of(pairs)
 
-    def _aliased(self, event: Any) -> Any:
+    def _expand_alias(self, event: Any) -> Any:
         if not self._aliases:
             raise YamlError(_line(event), "aliases are not accepted")
         if event.anchor not in self._anchors:
             raise YamlError(
-                _line(event), f"*{event.anchor}: nothing before it has this anchor, or an alias contains itself"
+                _line(event), f"*{event.anchor}: the anchor is not defined earlier, or the alias contains itself"
             )
         value, count, chars = self._anchors[event.anchor]
         self._count(event, count)
@@ -259,14 +260,14 @@ class _Reader:
         self._repeated.chars += chars + count * _VALUE_CHARS
         if self._repeated.chars > _REPEATED_CHARS:
             raise YamlError(
-                _line(event), f"more than {_REPEATED_CHARS >> 20} MiB is repeated: are its aliases a mistake?"
+                _line(event), f"aliases expand to more than {_REPEATED_CHARS >> 20} MiB: check them for mistakes"
             )
         return value
 
     def _count(self, event: Any, more: int) -> None:
         self._counted += more
         if self._counted > self._values:
-            hint = ": are its aliases a mistake?" if self._aliases else ""
+            hint = ": check the aliases for mistakes" if self._aliases else ""
             raise YamlError(_line(event), f"more than {self._values} values{hint}")
 
 
@@ -283,11 +284,11 @@ def _scalar(event: Any) -> Any:
     elif tag in _TAGS:
         value = resolve_word(text)
         if not isinstance(value, _TAGS[tag]) or (isinstance(value, bool) and tag != f"{_CORE}bool"):
-            raise YamlError(_line(event), f"{text!r} is no {tag.removeprefix(_CORE)}")
+            raise YamlError(_line(event), f"{text!r} is not a valid {tag.removeprefix(_CORE)}")
     else:
         return text
     if isinstance(value, float) and not math.isfinite(value):
-        raise YamlError(_line(event), f"{text} is a number that JSON does not have: put it in quotes if it is text")
+        raise YamlError(_line(event), f"{text} is not a valid JSON number: quote it if it is a string")
     return json_number(value) if isinstance(value, int | float) and not isinstance(value, bool) else value
 
 
@@ -304,19 +305,19 @@ def _binary(event: Any) -> str:
         return base64_text.decode(event.value).decode()
     except ValueError as error:
         raise YamlError(
-            _line(event), "!!binary stands for no text: bytes go as base64 into binaryData or data"
+            _line(event), "the !!binary value is not valid text: put base64-encoded bytes in binaryData or data"
         ) from error
 
 
 def _merged(value: Any, line: int) -> dict[str, Any]:
-    """Return the fields that ``<<`` brings.
+    """Return the fields that ``<<`` merges in.
 
-    As in kubectl they replace earlier fields, and of several maps the first wins.
+    As in kubectl, they replace earlier fields, and the first of several maps wins.
     """
     fields: dict[str, Any] = {}
     for each in reversed(value) if isinstance(value, list) else [value]:
         if not isinstance(each, dict):
-            raise YamlError(line, "<< takes an object or a list of objects")
+            raise YamlError(line, "<< requires an object or a list of objects")
         fields |= each
     return fields
 
@@ -330,11 +331,13 @@ def _key(value: Any, line: int) -> str:
         return str(value)
     if isinstance(value, float):
         return _float_text(value)
-    raise YamlError(line, "a key must be text" if value is not None else "a key is missing, or null: put it in quotes")
+    raise YamlError(
+        line, "a key must be a string" if value is not None else "a key is missing or null: put it in quotes"
+    )
 
 
 def _float_text(value: float) -> str:
-    """Return the shortest text that tells the number apart in single precision: the key ``1.10`` becomes ``1.1``."""
+    """Return the shortest text that identifies the number in single precision: the key ``1.10`` becomes ``1.1``."""
     single = struct.pack("f", value)
     digits = next(count for count in range(17) if struct.pack("f", float(f"{value:.{count}e}")) == single)
     exponent = int(f"{value:.{digits}e}".partition("e")[2])

@@ -1,1 +1,1 @@
-"""Authenticate and authorize: roles, reviews, tokens and certificates."""
+"""Authentication and authorization kinds: roles, reviews, tokens and certificates."""

@@ -1,4 +1,4 @@
-"""Define CertificateSigningRequest: a request for a certificate that the cluster's CA signs."""
+"""CertificateSigningRequest: a request for a certificate signed by the cluster's CA."""
 
 from __future__ import annotations
 
@@ -19,35 +19,33 @@ GROUP = "certificates.k8s.io"
 class CertificateSigningRequestCondition(ApiStruct, frozen=True, kw_only=True):
     """CertificateSigningRequestCondition describes one decision on a CertificateSigningRequest."""
 
-    last_transition_time: Annotated[Time | None, about("When the status changed last.")] = None
-    last_update_time: Annotated[Time | None, about("When it was written last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
-    status: Annotated[str, about("True, False or Unknown; Approved, Denied and Failed are only ever True.")] = always(
-        ""
-    )
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    last_update_time: Annotated[Time | None, about("Time of the last update.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
+    status: Annotated[str, about("True, False or Unknown. Approved, Denied and Failed must be True.")] = always("")
     type: Annotated[str, about("Approved, Denied or Failed.")] = always("")
 
 
 class CertificateSigningRequestSpec(ApiStruct, frozen=True, kw_only=True):
-    """CertificateSigningRequestSpec describes the certificate that is requested, its signer and the requester."""
+    """CertificateSigningRequestSpec describes the requested certificate, its signer and the requester."""
 
     expiration_seconds: Annotated[
-        Int32 | None, about("How long the certificate shall be good: 600 seconds at least.", zero_matters=True)
+        Int32 | None, about("Requested lifetime of the certificate. At least 600 seconds.", zero_matters=True)
     ] = None
-    extra: Annotated[dict[str, tuple[str, ...]], about("Further facts about who asks; set by the server.")] = {}
-    groups: Annotated[tuple[str, ...], about("Groups of who asks; set by the server.")] = ()
-    request: Annotated[bytes, about("The request itself, PKCS #10 in PEM, in base64.")] = always(b"")
-    signer_name: Annotated[str, about("Who shall sign it, such as kubernetes.io/kube-apiserver-client.")] = always("")
-    uid: Annotated[str | None, about("Identity of who asks; set by the server.")] = None
-    usages: Annotated[tuple[str, ...], about("What the certificate is to be used for, such as client auth.")] = ()
-    username: Annotated[str | None, about("Name of who asks; set by the server.")] = None
+    extra: Annotated[dict[str, tuple[str, ...]], about("Extra attributes of the requester. Set by the server.")] = {}
+    groups: Annotated[tuple[str, ...], about("Groups of the requester. Set by the server.")] = ()
+    request: Annotated[bytes, about("PKCS #10 request in PEM format, base64-encoded.")] = always(b"")
+    signer_name: Annotated[str, about("Requested signer, such as kubernetes.io/kube-apiserver-client.")] = always("")
+    uid: Annotated[str | None, about("UID of the requester. Set by the server.")] = None
+    usages: Annotated[tuple[str, ...], about("Requested key usages, such as client auth.")] = ()
+    username: Annotated[str | None, about("Name of the requester. Set by the server.")] = None
 
 
 class CertificateSigningRequestStatus(ApiStruct, frozen=True, kw_only=True):
     """CertificateSigningRequestStatus holds the decisions on a request and, once issued, the certificate."""
 
-    certificate: Annotated[bytes | None, about("The certificate, in PEM, in base64.")] = None
+    certificate: Annotated[bytes | None, about("Issued certificate in PEM format, base64-encoded.")] = None
     conditions: Annotated[
         tuple[CertificateSigningRequestCondition, ...],
         about("Decisions on the request, one per type.", map_keys=("type",)),
@@ -55,13 +53,13 @@ class CertificateSigningRequestStatus(ApiStruct, frozen=True, kw_only=True):
 
 
 class CertificateSigningRequest(Object, frozen=True, kw_only=True):
-    """A CertificateSigningRequest asks a signer for a certificate. It has to be approved first."""
+    """A CertificateSigningRequest requests a certificate from a signer. It must be approved before it is signed."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("CertificateSigningRequest")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[CertificateSigningRequestSpec, about("Desired state.")] = empty(CertificateSigningRequestSpec)
-    status: Annotated[CertificateSigningRequestStatus, about("Observed state; set by the system, not by users.")] = (
+    status: Annotated[CertificateSigningRequestStatus, about("Observed state. Set by the system, not by users.")] = (
         empty(CertificateSigningRequestStatus)
     )
 
@@ -106,7 +104,7 @@ def check_request(errors: FieldErrors, request: CertificateSigningRequest) -> No
     elif not slash or not name or "." not in domain or syntax.subdomain(domain):
         errors.invalid("spec.signerName", spec.signer_name, "must be a domain, a slash and a name")
     if not spec.usages:
-        errors.required("spec.usages", "what the certificate is for, such as client auth")
+        errors.required("spec.usages", "specify at least one key usage, such as client auth")
     for index, usage in enumerate(spec.usages):
         if usage not in _USAGES:
             errors.not_supported(f"spec.usages[{index}]", usage, _USAGES)
@@ -149,10 +147,10 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             AGE,
-            Column("SignerName", "Who shall sign it."),
-            Column("Requestor", "Who asks."),
-            Column("RequestedDuration", "How long the certificate shall be good."),
-            Column("Condition", "What was decided, and whether there is a certificate."),
+            Column("SignerName", "Requested signer."),
+            Column("Requestor", "User who created the request."),
+            Column("RequestedDuration", "Requested lifetime of the certificate."),
+            Column("Condition", "Approval state, and whether a certificate was issued."),
         ),
         row=_request_row,
     ),

@@ -1,7 +1,7 @@
-"""Define PodCertificateRequest: a node's request that a signer issues a certificate for one of its pods.
+"""PodCertificateRequest: a node's request for a signer to issue a certificate for one of its pods.
 
-Keys and certificates are read in master/apiserver/admission/trust.py.
-Source: the Kubernetes API reference, certificates.k8s.io/v1.
+Keys and certificates are parsed in master/apiserver/admission/trust.py. Source: the Kubernetes API reference,
+certificates.k8s.io/v1.
 """
 
 from __future__ import annotations
@@ -27,51 +27,51 @@ from orchestr8.api.status import find_condition
 
 PENDING, ISSUED = "Pending", "Issued"
 ANSWERS = (ISSUED, "Denied", "Failed")
-LIFE_SECONDS = 86_400  # the default, and the most for signers of kubernetes.io
+LIFE_SECONDS = 86_400  # the default, and the maximum for kubernetes.io signers
 LIFE_SECONDS_MIN, LIFE_SECONDS_MAX = 3_600, 91 * 86_400
 _REFRESH_MARGIN = dt.timedelta(minutes=10)
 
 
 class PodCertificateRequestSpec(ApiStruct, frozen=True, kw_only=True):
-    """PodCertificateRequestSpec says for which pod and key a certificate is wanted, and from whom."""
+    """PodCertificateRequestSpec identifies the pod, the key and the signer of the requested certificate."""
 
     max_expiration_seconds: Annotated[
         Int32 | None,
-        about("How long the certificate may be good: an hour to 91 days, a day unless set.", zero_matters=True),
+        about("Maximum lifetime of the certificate, from one hour to 91 days. Defaults to one day.", zero_matters=True),
     ] = None
     node_name: Annotated[str, about("Name of the pod's node.")] = always("")
-    node_uid: Annotated[str, about("Uid of the pod's node.")] = always("")
+    node_uid: Annotated[str, about("UID of the pod's node.")] = always("")
     pod_name: Annotated[str, about("Name of the pod.")] = always("")
-    pod_uid: Annotated[str, about("Uid of the pod.")] = always("")
+    pod_uid: Annotated[str, about("UID of the pod.")] = always("")
     service_account_name: Annotated[str, about("Name of the pod's service account.")] = always("")
-    service_account_uid: Annotated[str, about("Uid of the pod's service account.")] = always("")
-    signer_name: Annotated[str, about("Who shall sign.")] = always("")
+    service_account_uid: Annotated[str, about("UID of the pod's service account.")] = always("")
+    signer_name: Annotated[str, about("Requested signer.")] = always("")
     stub_pkcs10_request: Annotated[
-        bytes, about("The public key, as an otherwise empty PKCS #10 request in DER, in base64.")
+        bytes, about("Public key, as an otherwise empty PKCS #10 request in DER format, base64-encoded.")
     ] = always(b"")
     unverified_user_annotations: Annotated[
-        dict[str, str], about("What the pod's author tells the signer. Nobody has checked it.")
+        dict[str, str], about("Unverified data that the pod's author passes to the signer.")
     ] = {}
 
 
 class PodCertificateRequestStatus(ApiStruct, frozen=True, kw_only=True):
-    """PodCertificateRequestStatus holds the signer's answer."""
+    """PodCertificateRequestStatus holds the signer's response."""
 
-    begin_refresh_at: Annotated[Time | None, about("When the node should ask for the next certificate.")] = None
+    begin_refresh_at: Annotated[Time | None, about("Time at which the node should request a new certificate.")] = None
     certificate_chain: Annotated[str | None, about("The certificate and its intermediates, in PEM.")] = None
     conditions: Annotated[tuple[Condition, ...], about("One of Issued, Denied and Failed.", merge_key="type")] = ()
     not_after: Annotated[Time | None, about("When the certificate expires.")] = None
-    not_before: Annotated[Time | None, about("From when on the certificate is good.")] = None
+    not_before: Annotated[Time | None, about("Time from which the certificate is valid.")] = None
 
 
 class PodCertificateRequest(Object, frozen=True, kw_only=True):
-    """A PodCertificateRequest asks a signer for the certificate of a pod."""
+    """A PodCertificateRequest requests a certificate for a pod from a signer."""
 
     api_version: str = always("certificates.k8s.io/v1")
     kind: str = always("PodCertificateRequest")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PodCertificateRequestSpec, about("Desired state.")] = empty(PodCertificateRequestSpec)
-    status: Annotated[PodCertificateRequestStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[PodCertificateRequestStatus, about("Observed state. Set by the system, not by users.")] = empty(
         PodCertificateRequestStatus
     )
 
@@ -111,10 +111,10 @@ def check_request(errors: FieldErrors, request: PodCertificateRequest) -> None:
     check_user_annotations(errors, "spec.unverifiedUserAnnotations", spec.unverified_user_annotations)
     if not spec.stub_pkcs10_request:
         errors.required("spec.stubPKCS10Request")
-    _check_answer(errors, request)
+    _check_status(errors, request)
 
 
-def _check_answer(errors: FieldErrors, request: PodCertificateRequest) -> None:
+def _check_status(errors: FieldErrors, request: PodCertificateRequest) -> None:
     status = request.status
     check_conditions(errors, "status.conditions", status.conditions, 1)
     for path, condition in numbered(errors, "status.conditions", status.conditions):
@@ -122,17 +122,23 @@ def _check_answer(errors: FieldErrors, request: PodCertificateRequest) -> None:
         errors.one_of(f"{path}.status", condition.status, ("True",))
     if find_condition(request, ISSUED) is None:
         if status != PodCertificateRequestStatus(conditions=status.conditions):
-            errors.forbidden("status", "a certificate and its times need the condition Issued")
+            errors.forbidden("status", "the certificate and its timestamps require the Issued condition")
         return
     start, refresh, end = status.not_before, status.begin_refresh_at, status.not_after
     if not status.certificate_chain or start is None or refresh is None or end is None:
-        errors.required("status", "an issued request has certificateChain, notBefore, beginRefreshAt and notAfter")
+        errors.required(
+            "status", "an issued request must have certificateChain, notBefore, beginRefreshAt and notAfter"
+        )
         return
     most = request.spec.max_expiration_seconds or LIFE_SECONDS
     if not LIFE_SECONDS_MIN <= (end - start).total_seconds() <= most:
-        errors.invalid("status.notAfter", end, f"the certificate must be good for {LIFE_SECONDS_MIN} to {most} seconds")
+        errors.invalid(
+            "status.notAfter", end, f"the certificate must be valid for {LIFE_SECONDS_MIN} to {most} seconds"
+        )
     elif min(refresh - start, end - refresh) < _REFRESH_MARGIN:
-        errors.invalid("status.beginRefreshAt", refresh, "must be 10 minutes or more from notBefore and from notAfter")
+        errors.invalid(
+            "status.beginRefreshAt", refresh, "must be at least 10 minutes after notBefore and before notAfter"
+        )
 
 
 def check_request_update(errors: FieldErrors, old: PodCertificateRequest, new: PodCertificateRequest) -> None:
@@ -165,7 +171,7 @@ KINDS: tuple[Kind, ...] = (
             Column("PodName", "Name of the pod."),
             Column("ServiceAccountName", "Name of the pod's service account."),
             Column("NodeName", "Name of the pod's node."),
-            Column("SignerName", "Who shall sign."),
+            Column("SignerName", "Requested signer."),
             Column("State", "Pending, Issued, Denied or Failed."),
         ),
         row=_request_row,

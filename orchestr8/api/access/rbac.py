@@ -1,6 +1,6 @@
-"""Define roles and their bindings. Source: the Kubernetes API reference, rbac.authorization.k8s.io/v1.
+"""Roles and role bindings. Source: the Kubernetes API reference, rbac.authorization.k8s.io/v1.
 
-Rules only ever allow; what they mean is in rules.py.
+Rules only grant access and never deny it. They are evaluated in rules.py.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.metadata_rules import check_selector
 
 GROUP = "rbac.authorization.k8s.io"
-AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"  # "false": a default one is left as its owner wrote it
-AGGREGATE_TO = f"{GROUP}/aggregate-to-"  # label of a ClusterRole whose rules admin, edit or view take over
+AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"  # "false" preserves edits to a default role
+AGGREGATE_TO = f"{GROUP}/aggregate-to-"  # label that aggregates a ClusterRole into admin, edit or view
 
 
 class PolicyRule(ApiStruct, frozen=True, kw_only=True):
-    """A PolicyRule allows verbs on some resources or on some paths."""
+    """A PolicyRule allows verbs on a set of resources or non-resource paths."""
 
     api_groups: Annotated[tuple[str, ...], about('API groups of the resources; "" is the core group, * is all.')] = ()
     non_resource_urls: Annotated[
         tuple[str, ...],
-        about("Paths that are no resources; * at the end stands for any rest. Only in a ClusterRole."),
+        about("Non-resource paths; a trailing * matches any suffix. Only allowed in a ClusterRole."),
     ] = ()
     resource_names: Annotated[tuple[str, ...], about("Names of objects; empty for all.")] = ()
     resources: Annotated[
-        tuple[str, ...], about("Resources in the plural, or with a subresource as in pods/log; * for all.")
+        tuple[str, ...], about("Plural resource names, optionally with a subresource as in pods/log; * for all.")
     ] = ()
-    verbs: Annotated[tuple[str, ...], about("What may be done; * for all.")] = always(())
+    verbs: Annotated[tuple[str, ...], about("Allowed verbs; * for all.")] = always(())
 
 
 class AggregationRule(ApiStruct, frozen=True, kw_only=True):
     """An AggregationRule selects the ClusterRoles whose rules a ClusterRole combines."""
 
     cluster_role_selectors: Annotated[
-        tuple[LabelSelector, ...], about("Labels of ClusterRoles; one that any of these selects counts.")
+        tuple[LabelSelector, ...], about("ClusterRoles that match any of these selectors are included.")
     ] = ()
 
 
@@ -49,8 +49,8 @@ class Role(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("Role")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    rules: Annotated[tuple[PolicyRule, ...], about("What the role allows.")] = always(())
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    rules: Annotated[tuple[PolicyRule, ...], about("Permissions that the role grants.")] = always(())
 
 
 class ClusterRole(Object, frozen=True, kw_only=True):
@@ -58,11 +58,12 @@ class ClusterRole(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ClusterRole")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     aggregation_rule: Annotated[
-        AggregationRule | None, about("Makes this role the sum of others; its rules are then the system's to write.")
+        AggregationRule | None,
+        about("Combines other ClusterRoles into this role, whose rules the system then manages."),
     ] = None
-    rules: Annotated[tuple[PolicyRule, ...], about("What the role allows.")] = always(())
+    rules: Annotated[tuple[PolicyRule, ...], about("Permissions that the role grants.")] = always(())
 
 
 class RoleRef(ApiStruct, frozen=True, kw_only=True):
@@ -91,9 +92,9 @@ class RoleBinding(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("RoleBinding")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     role_ref: Annotated[RoleRef, about("The role: a Role of the same namespace, or a ClusterRole.")] = empty(RoleRef)
-    subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that get the role.")] = ()
+    subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that are granted the role.")] = ()
 
 
 class ClusterRoleBinding(Object, frozen=True, kw_only=True):
@@ -101,9 +102,9 @@ class ClusterRoleBinding(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ClusterRoleBinding")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     role_ref: Annotated[RoleRef, about("The ClusterRole.")] = empty(RoleRef)
-    subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that get the role.")] = ()
+    subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that are granted the role.")] = ()
 
 
 def default_binding(binding: RoleBinding | ClusterRoleBinding) -> RoleBinding | ClusterRoleBinding:
@@ -127,7 +128,7 @@ def check_cluster_role(errors: FieldErrors, role: ClusterRole) -> None:
         return
     path = "aggregationRule.clusterRoleSelectors"
     if not role.aggregation_rule.cluster_role_selectors:
-        errors.required(path, "say whose rules the role takes over, or leave aggregationRule out")
+        errors.required(path, "specify at least one selector, or omit aggregationRule")
     for index, selector in enumerate(role.aggregation_rule.cluster_role_selectors):
         check_selector(errors, selector, f"{path}[{index}]")
 
@@ -143,9 +144,9 @@ def check_cluster_role_binding(errors: FieldErrors, binding: ClusterRoleBinding)
 def check_binding_update(
     errors: FieldErrors, old: RoleBinding | ClusterRoleBinding, new: RoleBinding | ClusterRoleBinding
 ) -> None:
-    """Check that the role stays: whoever may name subjects must not give the existing ones another role."""
+    """Check that roleRef is unchanged, so that permission to edit subjects cannot give them another role."""
     if new.role_ref != old.role_ref:
-        errors.invalid("roleRef", new.role_ref, "cannot change roleRef: delete the binding and make it anew")
+        errors.invalid("roleRef", new.role_ref, "cannot change roleRef: delete the binding and create it again")
 
 
 def _check_rule(errors: FieldErrors, rule: PolicyRule, path: str, *, namespaced: bool) -> None:
@@ -154,14 +155,16 @@ def _check_rule(errors: FieldErrors, rule: PolicyRule, path: str, *, namespaced:
     if rule.non_resource_urls:
         urls = list(rule.non_resource_urls)
         if namespaced:
-            errors.invalid(f"{path}.nonResourceURLs", urls, "paths are of no namespace: use a ClusterRole")
+            errors.invalid(f"{path}.nonResourceURLs", urls, "non-resource URLs are not namespaced: use a ClusterRole")
         if rule.api_groups or rule.resources or rule.resource_names:
-            errors.invalid(f"{path}.nonResourceURLs", urls, "a rule is for resources or for paths, not for both")
+            errors.invalid(
+                f"{path}.nonResourceURLs", urls, "a rule cannot apply to both resources and non-resource URLs"
+            )
         return
     if not rule.api_groups:
-        errors.required(f"{path}.apiGroups", 'a rule for resources needs an API group; the core group is ""')
+        errors.required(f"{path}.apiGroups", 'a resource rule needs an API group; the core group is ""')
     if not rule.resources:
-        errors.required(f"{path}.resources", "a rule for resources needs at least one of them")
+        errors.required(f"{path}.resources", "a resource rule needs at least one resource")
 
 
 def _check_binding(errors: FieldErrors, binding: RoleBinding | ClusterRoleBinding, role_kinds: tuple[str, ...]) -> None:
@@ -185,8 +188,8 @@ def _check_subject(errors: FieldErrors, subject: Subject, path: str, *, namespac
                 errors.invalid(f"{path}.name", subject.name, problem)
             if subject.api_group:
                 errors.not_supported(f"{path}.apiGroup", subject.api_group, ("",))
-            if not subject.namespace and not namespaced:  # a RoleBinding's is of the binding's own
-                errors.required(f"{path}.namespace", "a ClusterRoleBinding has none that could be meant")
+            if not subject.namespace and not namespaced:  # a RoleBinding defaults to its own namespace
+                errors.required(f"{path}.namespace", "a ClusterRoleBinding has no namespace to default to")
         case "User" | "Group":
             errors.one_of(f"{path}.apiGroup", subject.api_group, (GROUP,))
         case other:
@@ -208,11 +211,11 @@ def _binding_row(binding: RoleBinding | ClusterRoleBinding, now: dt.datetime) ->
 
 _BINDING = (
     NAME,
-    Column("Role", "The role that the binding gives."),
+    Column("Role", "Role that the binding grants."),
     AGE,
-    Column("Users", "Users that get it.", priority=1),
-    Column("Groups", "Groups that get it.", priority=1),
-    Column("ServiceAccounts", "Service accounts that get it.", priority=1),
+    Column("Users", "Users that are granted the role.", priority=1),
+    Column("Groups", "Groups that are granted the role.", priority=1),
+    Column("ServiceAccounts", "Service accounts that are granted the role.", priority=1),
 )
 
 

@@ -1,6 +1,6 @@
-"""Decide whether the rules of roles allow a request, and find what some rules allow that others do not. Pure.
+"""Evaluate RBAC rules: whether they allow a request, and whether they grant more than another set of rules. Pure.
 
-Rules add up and never forbid; ``*`` stands for all. Source: Kubernetes, "Using RBAC Authorization".
+Rules are additive and never deny access. ``*`` is a wildcard. Source: Kubernetes, "Using RBAC Authorization".
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from orchestr8.api.access.rbac import PolicyRule
 from orchestr8.errors import Forbidden
 
 ALL = "*"
-_RULES_AT_ONCE = 512  # so many of the held ones cost about as much as one case
+_RULES_PER_CASE = 512  # matching this many held rules costs about as much as one case
 
 
 class Attributes(msgspec.Struct, frozen=True):
-    """Describe a request to authorize: a verb on a resource or, when ``resource`` is empty, on ``path``.
+    """A request to authorize: a verb on a resource or, if ``resource`` is empty, on ``path``.
 
-    ``node_selected`` is the node whose pods a list is limited to.
+    ``node_selected`` is the node that a list of pods is restricted to.
     """
 
     verb: str
@@ -41,7 +41,7 @@ class Attributes(msgspec.Struct, frozen=True):
 
 
 def allows(rule: PolicyRule, request: Attributes) -> bool:
-    """Return whether this rule alone allows the request, wherever the rule holds."""
+    """Return whether this rule allows the request, regardless of the namespace that the rule is bound in."""
     if not request.resource:
         return _has_verb(rule, request.verb) and _has_path(rule, request.path)
     return (
@@ -53,12 +53,12 @@ def allows(rule: PolicyRule, request: Attributes) -> bool:
 
 
 def uncovered(rules: Iterable[PolicyRule], held: Sequence[PolicyRule]) -> str:
-    """Return one thing that ``rules`` allow and ``held`` together do not, such as ``delete secrets``, or "".
+    """Return a permission that ``rules`` grant and ``held`` does not, such as ``delete secrets``, or "".
 
-    Values that no held rule tells apart count as one case, so that long rules cost no more than short ones. Raises
-    Forbidden when there are more cases than one request may take time for.
+    Values that match the same held rules count as one case, so long rules cost no more than short ones. Raises
+    Forbidden if there are too many cases to check within one request.
     """
-    index, left = RuleIndex(held), limits.ROLE_CASES
+    index, budget = RuleIndex(held), limits.ROLE_CASES
     for rule in rules:
         if rule.non_resource_urls:
             parts: tuple[_Part, ...] = ((index.with_verb, rule.verbs), (index.with_path, rule.non_resource_urls))
@@ -69,9 +69,9 @@ def uncovered(rules: Iterable[PolicyRule], held: Sequence[PolicyRule]) -> str:
                 (index.with_group, rule.api_groups),
                 (index.with_name, rule.resource_names or ("",)),
             )
-        left = _spend(left, sum(len(values) for _, values in parts) * (1 + len(held) // _RULES_AT_ONCE))
+        budget = _spend(budget, sum(len(values) for _, values in parts) * (1 + len(held) // _RULES_PER_CASE))
         cases = [_distinguished_values(rules_with, values) for rules_with, values in parts]
-        left = _spend(left, prod(map(len, cases)))
+        budget = _spend(budget, prod(map(len, cases)))
         for case in product(*(each.items() for each in cases)):
             common = -1
             for bits, _ in case:
@@ -85,23 +85,25 @@ _Part = tuple[Callable[[str], int], tuple[str, ...]]
 
 
 def _distinguished_values(rules_with: Callable[[str], int], values: tuple[str, ...]) -> dict[int, str]:
-    """Group the values by the held rules that match them (as bits) and return the first value of each group."""
+    """Group the values by the bitmask of held rules that match them, and return the first value of each group."""
     groups: dict[int, str] = {}
     for value in values:
         groups.setdefault(rules_with(value), value)
     return groups
 
 
-def _spend(left: int, cases: int) -> int:
-    if cases > left:
-        raise Forbidden("these rules are too many to be compared with your own: make several smaller roles")
-    return left - cases
+def _spend(budget: int, cases: int) -> int:
+    if cases > budget:
+        raise Forbidden(
+            "there are too many rules to compare with your own permissions: split them into several smaller roles"
+        )
+    return budget - cases
 
 
 def _describe(values: list[str]) -> str:
-    verb, what, *rest = values
+    verb, target, *rest = values
     group, name = rest or ("", "")
-    return f"{verb} {what}{f'.{group}' if group else ''}{f' {name!r}' if name else ''}"
+    return f"{verb} {target}{f'.{group}' if group else ''}{f' {name!r}' if name else ''}"
 
 
 def _has_verb(rule: PolicyRule, verb: str) -> bool:
@@ -115,7 +117,7 @@ def _has_group(rule: PolicyRule, group: str) -> bool:
 def _has_resource(rule: PolicyRule, resource: str) -> bool:
     """Return whether the rule covers the resource.
 
-    ``*/scale`` is the scale of every resource; ``*`` is every resource with all its subresources.
+    ``*/scale`` matches the scale subresource of every resource, and ``*`` matches all resources and subresources.
     """
     if resource in rule.resources or ALL in rule.resources:
         return True
@@ -126,7 +128,7 @@ def _has_resource(rule: PolicyRule, resource: str) -> bool:
 def _has_name(rule: PolicyRule, name: str) -> bool:
     """Return whether the rule covers the name.
 
-    An empty name asks for all objects, or for one that is yet to be made.
+    An empty name means a request for all objects, or for an object that does not exist yet.
     """
     return not rule.resource_names or (bool(name) and name in rule.resource_names)
 
@@ -138,14 +140,14 @@ def _has_path(rule: PolicyRule, path: str) -> bool:
     )
 
 
-_ANY_NAME = None  # a "*" among names is the name of an object
-_FEW = 16
+_ANY_NAME = None  # "*" in resourceNames is a literal name, not a wildcard
+_MAX_UNCACHED_POSITIONS = 16
 
 
 class RuleIndex:
-    """Index the rules that somebody has by verb, group, resource, name and path.
+    """An index of a user's rules by verb, group, resource, name and path.
 
-    Each ``with_`` method returns the rules that match one value, as a number with a bit for each rule.
+    Each ``with_`` method returns the rules that match one value, as a bitmask with one bit per rule.
     """
 
     def __init__(self, rules: Sequence[PolicyRule]) -> None:
@@ -155,7 +157,7 @@ class RuleIndex:
         self._names = _Positions(rule.resource_names or (_ANY_NAME,) for rule in rules)
         self._paths = _Positions(rule.non_resource_urls for rule in rules)
         patterns = {len(path) for rule in rules for path in rule.non_resource_urls if path.endswith(ALL)}
-        self._ends = sorted(length - len(ALL) for length in patterns)
+        self._prefix_lengths = sorted(length - len(ALL) for length in patterns)
 
     def allow(self, request: Attributes) -> bool:
         """Return whether one of the rules allows the request."""
@@ -169,43 +171,43 @@ class RuleIndex:
         )
 
     def with_verb(self, verb: str) -> int:
-        return self._verbs.of(verb) | self._verbs.of(ALL)
+        return self._verbs.bitmask(verb) | self._verbs.bitmask(ALL)
 
     def with_group(self, group: str) -> int:
-        return self._groups.of(group) | self._groups.of(ALL)
+        return self._groups.bitmask(group) | self._groups.bitmask(ALL)
 
     def with_resource(self, resource: str) -> int:
         _, slash, subresource = resource.partition("/")
-        under_any = self._resources.of(f"{ALL}/{subresource}") if slash else 0
-        return self._resources.of(resource) | self._resources.of(ALL) | under_any
+        under_any = self._resources.bitmask(f"{ALL}/{subresource}") if slash else 0
+        return self._resources.bitmask(resource) | self._resources.bitmask(ALL) | under_any
 
     def with_name(self, name: str) -> int:
-        """Return the rules for objects of this name. Without a name only rules for all objects match."""
-        return self._names.of(_ANY_NAME) | (self._names.of(name) if name else 0)
+        """Return the rules that cover this name. An empty name matches only rules without resourceNames."""
+        return self._names.bitmask(_ANY_NAME) | (self._names.bitmask(name) if name else 0)
 
     def with_path(self, path: str) -> int:
-        matching = self._paths.of(path)
-        for end in self._ends:
+        matching = self._paths.bitmask(path)
+        for end in self._prefix_lengths:
             if end <= len(path):
-                matching |= self._paths.of(path[:end] + ALL)
+                matching |= self._paths.bitmask(path[:end] + ALL)
         return matching
 
 
 class _Positions:
-    """Map each value to the positions of the rules that have it. Bits are computed only when they are asked for."""
+    """Maps each value to the positions of the rules that contain it. Bitmasks are computed lazily."""
 
     def __init__(self, values_of: Iterable[tuple[str | None, ...]]) -> None:
-        self._places: dict[str | None, list[int]] = {}
+        self._positions: dict[str | None, list[int]] = {}
         self._bits: dict[str | None, int] = {}
         for position, values in enumerate(values_of):
             for value in values:
-                self._places.setdefault(value, []).append(position)
+                self._positions.setdefault(value, []).append(position)
 
-    def of(self, value: str | None) -> int:
-        positions = self._places.get(value)
+    def bitmask(self, value: str | None) -> int:
+        positions = self._positions.get(value)
         if positions is None:
             return 0
-        if len(positions) <= _FEW:
+        if len(positions) <= _MAX_UNCACHED_POSITIONS:
             return sum(1 << position for position in set(positions))
         if value not in self._bits:
             row = bytearray(positions[-1] // 8 + 1)

@@ -1,7 +1,7 @@
-"""Define ClusterTrustBundle: certificates of authorities that pods can mount.
+"""ClusterTrustBundle: CA certificates that pods can mount.
 
-The certificates themselves are read in master/apiserver/admission/trust.py.
-Source: the Kubernetes API reference, certificates.k8s.io/v1.
+The certificates are parsed in master/apiserver/admission/trust.py. Source: the Kubernetes API reference,
+certificates.k8s.io/v1.
 """
 
 from __future__ import annotations
@@ -25,23 +25,21 @@ _BUNDLE_BYTES = 1_048_576
 
 
 class ClusterTrustBundleSpec(ApiStruct, frozen=True, kw_only=True):
-    """ClusterTrustBundleSpec holds the certificates and says whose they are."""
+    """ClusterTrustBundleSpec holds the CA certificates and the name of their signer."""
 
     signer_name: Annotated[
         str | None,
-        about(
-            "The signer that they belong to, if any. The bundle's name then begins with it, with colons for slashes."
-        ),
+        about("Optional signer. If set, the bundle's name must start with it, with colons in place of slashes."),
     ] = None
-    trust_bundle: Annotated[str, about("Certificates of authorities, in PEM.")] = always("")
+    trust_bundle: Annotated[str, about("CA certificates in PEM format.")] = always("")
 
 
 class ClusterTrustBundle(Object, frozen=True, kw_only=True):
-    """A ClusterTrustBundle holds certificates of authorities for the whole cluster."""
+    """A ClusterTrustBundle holds CA certificates for the whole cluster."""
 
     api_version: str = always("certificates.k8s.io/v1")
     kind: str = always("ClusterTrustBundle")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ClusterTrustBundleSpec, about("Desired state.")] = empty(ClusterTrustBundleSpec)
 
 
@@ -54,7 +52,7 @@ def signer_name(text: str) -> str:
 
 
 def bundle_name(text: str) -> str:
-    """Check the name of a bundle: a subdomain, after the signer's name with colons if there is one."""
+    """Check a bundle's name: a subdomain, optionally prefixed with the signer's name in colon form."""
     signer, colon, own = text.rpartition(":")
     return (signer_name(signer.replace(":", "/")) if colon else "") or syntax.subdomain(own)
 

@@ -1,4 +1,4 @@
-"""Find and check the sources of projected volumes that bring certificates: trust bundles, and the pod's own."""
+"""Find and validate the projected volume sources for trust bundles and pod certificates."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ KEY_TYPES = ("ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519", "RSA3072", "RSA40
 
 
 def certificate_projections(pod: Pod) -> dict[tuple[str, int], PodCertificateProjection]:
-    """Return what asks for a certificate, by the name of its volume and its index among the sources."""
+    """Return the pod's certificate projections, keyed by volume name and source index."""
     return {
         (volume.name, index): source.pod_certificate
         for volume in pod.spec.volumes

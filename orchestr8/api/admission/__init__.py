@@ -1,1 +1,1 @@
-"""Define what users add to admission: webhooks and policies that are asked before an object is written."""
+"""User-defined admission control: webhooks and policies that run before an object is written."""

@@ -1,4 +1,4 @@
-"""Re-export classes that have moved, for programs that import them from here as in version 0.1.0."""
+"""Aliases for classes that have moved, so that imports written for version 0.1.0 keep working."""
 
 from orchestr8.api.admission.policies import (
     ApplyConfiguration,

@@ -1,4 +1,4 @@
-"""Define the models of ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
+"""ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings.
 
 Source: the Kubernetes API reference.
 """
@@ -13,11 +13,11 @@ from orchestr8.api.meta import Condition, LabelSelector, Object
 
 
 class NamedRuleWithOperations(RuleWithOperations, frozen=True, kw_only=True):
-    """A NamedRuleWithOperations matches requests by operation and resource and, if it names any, by object."""
+    """A NamedRuleWithOperations matches requests by operation, resource and, optionally, object name."""
 
     ATOMIC: ClassVar[bool] = True
 
-    resource_names: Annotated[tuple[str, ...], about("Names of the objects; all if none is given.")] = ()
+    resource_names: Annotated[tuple[str, ...], about("Names of the objects to match. Empty matches all.")] = ()
 
 
 class MatchResources(ApiStruct, frozen=True, kw_only=True):
@@ -25,11 +25,15 @@ class MatchResources(ApiStruct, frozen=True, kw_only=True):
 
     ATOMIC: ClassVar[bool] = True
 
-    exclude_resource_rules: Annotated[tuple[NamedRuleWithOperations, ...], about("Requests that are not meant.")] = ()
-    match_policy: Annotated[str | None, about("Exact, or Equivalent: other versions of a resource count too.")] = None
-    namespace_selector: Annotated[LabelSelector | None, about("Labels of the namespaces.")] = None
-    object_selector: Annotated[LabelSelector | None, about("Labels of the objects.")] = None
-    resource_rules: Annotated[tuple[NamedRuleWithOperations, ...], about("Requests, of which one must fit.")] = ()
+    exclude_resource_rules: Annotated[tuple[NamedRuleWithOperations, ...], about("Requests to exclude.")] = ()
+    match_policy: Annotated[str | None, about("Exact, or Equivalent to also match other versions of a resource.")] = (
+        None
+    )
+    namespace_selector: Annotated[LabelSelector | None, about("Selects namespaces by label.")] = None
+    object_selector: Annotated[LabelSelector | None, about("Selects objects by label.")] = None
+    resource_rules: Annotated[
+        tuple[NamedRuleWithOperations, ...], about("Requests to match. At least one rule must match.")
+    ] = ()
 
 
 class ParamKind(ApiStruct, frozen=True, kw_only=True):
@@ -38,23 +42,23 @@ class ParamKind(ApiStruct, frozen=True, kw_only=True):
     ATOMIC: ClassVar[bool] = True
 
     api_version: Annotated[str | None, about("Group and version of the kind.")] = None
-    kind: Annotated[str | None, about("The kind.")] = None
+    kind: Annotated[str | None, about("Name of the kind.")] = None
 
 
 class Validation(ApiStruct, frozen=True, kw_only=True):
-    """A Validation is an expression that a request must satisfy, with the answer to one that does not."""
+    """A Validation is an expression that requests must satisfy, and the error to return if they do not."""
 
-    expression: Annotated[str, about("Must be true for the request to pass.")] = always("")
-    message: Annotated[str | None, about("The answer to a request that breaks the rule.")] = None
-    message_expression: Annotated[str | None, about("An expression that makes the message.")] = None
-    reason: Annotated[str | None, about("Sort of the refusal: Invalid if not given, or Forbidden.")] = None
+    expression: Annotated[str, about("CEL expression that must be true for the request to pass.")] = always("")
+    message: Annotated[str | None, about("Error message for a request that fails validation.")] = None
+    message_expression: Annotated[str | None, about("CEL expression that produces the error message.")] = None
+    reason: Annotated[str | None, about("Status reason of the error, such as Forbidden. Defaults to Invalid.")] = None
 
 
 class AuditAnnotation(ApiStruct, frozen=True, kw_only=True):
-    """An AuditAnnotation adds a text to the audit record of a request."""
+    """An AuditAnnotation adds an annotation to the audit record of a request."""
 
     key: Annotated[str, about("Name of the annotation.")] = always("")
-    value_expression: Annotated[str, about("An expression for its text; null: nothing is written.")] = always("")
+    value_expression: Annotated[str, about("CEL expression for the value. Null omits the annotation.")] = always("")
 
 
 class Variable(ApiStruct, frozen=True, kw_only=True):
@@ -62,52 +66,56 @@ class Variable(ApiStruct, frozen=True, kw_only=True):
 
     ATOMIC: ClassVar[bool] = True
 
-    expression: Annotated[str, about("The expression for its value.")] = always("")
-    name: Annotated[str, about("Its name.")] = always("")
+    expression: Annotated[str, about("CEL expression for the value.")] = always("")
+    name: Annotated[str, about("Name of the variable.")] = always("")
 
 
 class ValidatingAdmissionPolicySpec(ApiStruct, frozen=True, kw_only=True):
     """ValidatingAdmissionPolicySpec describes the rules of a policy and the requests that they apply to."""
 
-    audit_annotations: Annotated[tuple[AuditAnnotation, ...], about("Texts to add to the audit record.")] = ()
-    failure_policy: Annotated[str | None, about("What to do when an expression has no value: Fail or Ignore.")] = None
+    audit_annotations: Annotated[tuple[AuditAnnotation, ...], about("Annotations to add to the audit record.")] = ()
+    failure_policy: Annotated[str | None, about("What to do if an expression cannot be evaluated: Fail or Ignore.")] = (
+        None
+    )
     match_conditions: Annotated[
-        tuple[MatchCondition, ...], about("Conditions that must all hold.", merge_key="name")
+        tuple[MatchCondition, ...], about("Conditions that must all be true.", merge_key="name")
     ] = ()
     match_constraints: Annotated[MatchResources | None, about("The requests that the policy applies to.")] = None
-    param_kind: Annotated[ParamKind | None, about("The kind of its parameters.")] = None
-    validations: Annotated[tuple[Validation, ...], about("The rules.")] = ()
-    variables: Annotated[tuple[Variable, ...], about("Values that several rules use.", merge_key="name")] = ()
+    param_kind: Annotated[ParamKind | None, about("Kind of the objects that hold the parameters.")] = None
+    validations: Annotated[tuple[Validation, ...], about("Rules that requests must satisfy.")] = ()
+    variables: Annotated[
+        tuple[Variable, ...], about("Named values that other expressions can use.", merge_key="name")
+    ] = ()
 
 
 class ExpressionWarning(ApiStruct, frozen=True, kw_only=True):
-    """An ExpressionWarning says what may be wrong with one expression."""
+    """An ExpressionWarning describes a possible problem with an expression."""
 
-    field_ref: Annotated[str, about("Where the expression stands.")] = always("")
-    warning: Annotated[str, about("What may be wrong with it.")] = always("")
+    field_ref: Annotated[str, about("Path of the field that holds the expression.")] = always("")
+    warning: Annotated[str, about("Description of the problem.")] = always("")
 
 
 class TypeChecking(ApiStruct, frozen=True, kw_only=True):
     """TypeChecking holds the warnings from checking a policy's expressions against the schemas."""
 
-    expression_warnings: Annotated[tuple[ExpressionWarning, ...], about("Doubts, one an expression.")] = ()
+    expression_warnings: Annotated[tuple[ExpressionWarning, ...], about("Warnings, at most one per expression.")] = ()
 
 
 class ValidatingAdmissionPolicyStatus(ApiStruct, frozen=True, kw_only=True):
     """ValidatingAdmissionPolicyStatus describes the observed state of a ValidatingAdmissionPolicy."""
 
-    conditions: Annotated[tuple[Condition, ...], about("Aspects of the state, one per type.", map_keys=("type",))] = ()
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this is about.")] = None
-    type_checking: Annotated[TypeChecking | None, about("Doubts about its expressions.")] = None
+    conditions: Annotated[tuple[Condition, ...], about("Current conditions, one per type.", map_keys=("type",))] = ()
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    type_checking: Annotated[TypeChecking | None, about("Results of type checking the expressions.")] = None
 
 
 class ValidatingAdmissionPolicy(Object, frozen=True, kw_only=True):
-    """A ValidatingAdmissionPolicy holds rules that requests must satisfy. It takes effect once a binding names it."""
+    """A ValidatingAdmissionPolicy holds rules that requests must satisfy. It needs a binding to take effect."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ValidatingAdmissionPolicy")
     spec: Annotated[ValidatingAdmissionPolicySpec, about("Desired state.")] = empty(ValidatingAdmissionPolicySpec)
-    status: Annotated[ValidatingAdmissionPolicyStatus, about("Observed state; set by the system, not by users.")] = (
+    status: Annotated[ValidatingAdmissionPolicyStatus, about("Observed state. Set by the system, not by users.")] = (
         empty(ValidatingAdmissionPolicyStatus)
     )
 
@@ -117,21 +125,21 @@ class ParamRef(ApiStruct, frozen=True, kw_only=True):
 
     ATOMIC: ClassVar[bool] = True
 
-    name: Annotated[str | None, about("Name of the one object.")] = None
-    namespace: Annotated[str | None, about("Its namespace; that of the request if not given.")] = None
+    name: Annotated[str | None, about("Name of the parameter object.")] = None
+    namespace: Annotated[str | None, about("Namespace of the parameters. Defaults to the request's.")] = None
     parameter_not_found_action: Annotated[
-        str | None, about("What to do when there is no such object: Allow or Deny.")
+        str | None, about("What to do if no parameter object is found: Allow or Deny.")
     ] = None
-    selector: Annotated[LabelSelector | None, about("Labels of the objects; each of them must be satisfied.")] = None
+    selector: Annotated[LabelSelector | None, about("Selects parameter objects. The policy must pass for each.")] = None
 
 
 class ValidatingAdmissionPolicyBindingSpec(ApiStruct, frozen=True, kw_only=True):
-    """ValidatingAdmissionPolicyBindingSpec says where a policy applies and what a violation leads to."""
+    """ValidatingAdmissionPolicyBindingSpec describes where a policy applies and how violations are handled."""
 
-    match_resources: Annotated[MatchResources | None, about("Limits the policy to some of its requests.")] = None
-    param_ref: Annotated[ParamRef | None, about("The parameters.")] = None
+    match_resources: Annotated[MatchResources | None, about("Limits the policy to a subset of its requests.")] = None
+    param_ref: Annotated[ParamRef | None, about("Reference to the parameter objects.")] = None
     policy_name: Annotated[str | None, about("Name of the policy.")] = None
-    validation_actions: Annotated[tuple[str, ...], about("Deny, Warn and Audit, one or more.", list_type="set")] = ()
+    validation_actions: Annotated[tuple[str, ...], about("One or more of Deny, Warn and Audit.", list_type="set")] = ()
 
 
 class ValidatingAdmissionPolicyBinding(Object, frozen=True, kw_only=True):
@@ -147,41 +155,41 @@ class ValidatingAdmissionPolicyBinding(Object, frozen=True, kw_only=True):
 class ApplyConfiguration(ApiStruct, frozen=True, kw_only=True):
     """An ApplyConfiguration changes an object by merging some fields into it, as server-side apply does."""
 
-    expression: Annotated[str | None, about("An expression for an Object with these fields.")] = None
+    expression: Annotated[str | None, about("CEL expression that returns an Object with the fields to merge.")] = None
 
 
 class JSONPatch(ApiStruct, frozen=True, kw_only=True):
     """A JSONPatch changes an object by a list of patch operations."""
 
-    expression: Annotated[str | None, about("An expression for a list of JSONPatch, in their order.")] = None
+    expression: Annotated[str | None, about("CEL expression that returns a list of JSONPatch operations.")] = None
 
 
 class Mutation(ApiStruct, frozen=True, kw_only=True):
     """A Mutation is one change that a policy makes to an object."""
 
-    apply_configuration: Annotated[ApplyConfiguration | None, about("For patchType ApplyConfiguration.")] = None
-    json_patch: Annotated[JSONPatch | None, about("For patchType JSONPatch.")] = None
+    apply_configuration: Annotated[ApplyConfiguration | None, about("Used if patchType is ApplyConfiguration.")] = None
+    json_patch: Annotated[JSONPatch | None, about("Used if patchType is JSONPatch.")] = None
     patch_type: Annotated[str, about("ApplyConfiguration or JSONPatch.")] = always("")
 
 
 class MutatingAdmissionPolicySpec(ApiStruct, frozen=True, kw_only=True):
     """MutatingAdmissionPolicySpec describes the changes that a policy makes and the requests that it applies to."""
 
-    failure_policy: Annotated[str | None, about("What to do when a change cannot be made: Fail or Ignore.")] = None
+    failure_policy: Annotated[str | None, about("What to do if a mutation cannot be applied: Fail or Ignore.")] = None
     match_conditions: Annotated[
-        tuple[MatchCondition, ...], about("Conditions that must all hold.", merge_key="name")
+        tuple[MatchCondition, ...], about("Conditions that must all be true.", merge_key="name")
     ] = ()
     match_constraints: Annotated[MatchResources | None, about("The requests that the policy applies to.")] = None
-    mutations: Annotated[tuple[Mutation, ...], about("The changes, one after the other.")] = ()
-    param_kind: Annotated[ParamKind | None, about("The kind of its parameters.")] = None
+    mutations: Annotated[tuple[Mutation, ...], about("Mutations to apply, in order.")] = ()
+    param_kind: Annotated[ParamKind | None, about("Kind of the objects that hold the parameters.")] = None
     reinvocation_policy: Annotated[
-        str | None, about("Never, or IfNeeded: once more when others changed the object after it.")
+        str | None, about("Never, or IfNeeded to run once more if a later step changes the object.")
     ] = None
-    variables: Annotated[tuple[Variable, ...], about("Values that several changes use.")] = ()
+    variables: Annotated[tuple[Variable, ...], about("Named values that other expressions can use.")] = ()
 
 
 class MutatingAdmissionPolicy(Object, frozen=True, kw_only=True):
-    """A MutatingAdmissionPolicy changes the objects of requests. It takes effect once a binding names it."""
+    """A MutatingAdmissionPolicy modifies the objects in requests. It needs a binding to take effect."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("MutatingAdmissionPolicy")
@@ -191,8 +199,8 @@ class MutatingAdmissionPolicy(Object, frozen=True, kw_only=True):
 class MutatingAdmissionPolicyBindingSpec(ApiStruct, frozen=True, kw_only=True):
     """MutatingAdmissionPolicyBindingSpec describes where a policy applies."""
 
-    match_resources: Annotated[MatchResources | None, about("Limits the policy to some of its requests.")] = None
-    param_ref: Annotated[ParamRef | None, about("The parameters.")] = None
+    match_resources: Annotated[MatchResources | None, about("Limits the policy to a subset of its requests.")] = None
+    param_ref: Annotated[ParamRef | None, about("Reference to the parameter objects.")] = None
     policy_name: Annotated[str | None, about("Name of the policy.")] = None
 
 

@@ -1,4 +1,4 @@
-"""Fill in and validate admission policies and their bindings."""
+"""Defaults and validation for admission policies and their bindings."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def check_mutating_policy(errors: FieldErrors, policy: MutatingAdmissionPolicy) 
 
 
 def _check_mutation(errors: FieldErrors, mutation: Mutation, path: str) -> None:
-    """Check that a mutation holds what its patchType names, and nothing else."""
+    """Check that a mutation sets only the field that matches its patchType."""
     forms = {
         "ApplyConfiguration": ("applyConfiguration", mutation.apply_configuration, "MAP"),
         "JSONPatch": ("jsonPatch", mutation.json_patch, "LIST"),
@@ -125,11 +125,11 @@ def check_policy(errors: FieldErrors, policy: ValidatingAdmissionPolicy) -> None
             where = f"{path}.messageExpression"
             check_expression(errors, validation.message_expression, where, POLICY_VARIABLES, "STRING")
         errors.one_of(f"{path}.reason", validation.reason, _REASONS)
-    for index, note in enumerate(spec.audit_annotations):
+    for index, annotation in enumerate(spec.audit_annotations):
         path = f"spec.auditAnnotations[{index}]"
-        if problem := syntax.qualified_name(note.key):
-            errors.invalid(f"{path}.key", note.key, problem)
-        check_expression(errors, note.value_expression, f"{path}.valueExpression", POLICY_VARIABLES)
+        if problem := syntax.qualified_name(annotation.key):
+            errors.invalid(f"{path}.key", annotation.key, problem)
+        check_expression(errors, annotation.value_expression, f"{path}.valueExpression", POLICY_VARIABLES)
 
 
 def check_policy_binding(errors: FieldErrors, binding: ValidatingAdmissionPolicyBinding) -> None:
@@ -150,7 +150,7 @@ def check_policy_binding(errors: FieldErrors, binding: ValidatingAdmissionPolicy
 def check_scope(
     errors: FieldErrors, binding: ValidatingAdmissionPolicyBinding | MutatingAdmissionPolicyBinding
 ) -> None:
-    """Check where a policy is in force, and with which parameters."""
+    """Check a binding's policy name, matched resources and parameters."""
     spec = binding.spec
     if not spec.policy_name:
         errors.required("spec.policyName")

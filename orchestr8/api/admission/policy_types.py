@@ -1,6 +1,6 @@
-"""Check that the expressions of an admission policy read only what is declared for them.
+"""Type-check the expressions of an admission policy against the variables declared for them.
 
-As in Kubernetes, only expressions that are new are checked, so a stored policy can always be changed.
+As in Kubernetes, only new expressions are checked, so a stored policy can always be updated.
 """
 
 from __future__ import annotations
@@ -14,10 +14,15 @@ from orchestr8.api.cel.engine import type_problem
 from orchestr8.api.field_errors import FieldErrors
 
 Policy = ValidatingAdmissionPolicy | MutatingAdmissionPolicy
-_TEXTS = ("name", "namespace", "__namespace__", "operation", "requestSubResource", "subResource", "uid")
-_PARTS = ("kind", "options", "requestKind", "requestResource", "resource", "userInfo")
+_STRING_FIELDS = ("name", "namespace", "__namespace__", "operation", "requestSubResource", "subResource", "uid")
+_OBJECT_FIELDS = ("kind", "options", "requestKind", "requestResource", "resource", "userInfo")
 _REQUEST = Declared(
-    "map", {**dict.fromkeys(_TEXTS, Declared("string")), **dict.fromkeys(_PARTS, ANYTHING), "dryRun": Declared("bool")}
+    "map",
+    {
+        **dict.fromkeys(_STRING_FIELDS, Declared("string")),
+        **dict.fromkeys(_OBJECT_FIELDS, ANYTHING),
+        "dryRun": Declared("bool"),
+    },
 )
 
 
@@ -30,7 +35,7 @@ def check_changed_policy_types(errors: FieldErrors, old: Policy, new: Policy) ->
 
 
 def _check(errors: FieldErrors, policy: Policy, stored: set[str]) -> None:
-    if errors.causes:  # they would be named again
+    if errors.causes:  # the same errors would be reported twice
         return
     declared = dict.fromkeys(POLICY_VARIABLES, ANYTHING) | {"request": _REQUEST}
     if policy.spec.param_kind is None:
@@ -43,7 +48,7 @@ def _check(errors: FieldErrors, policy: Policy, stored: set[str]) -> None:
 
 
 def _expressions(policy: Policy) -> Iterator[tuple[str, str, str, Sequence[str]]]:
-    """Yield path, text, type of the result and the names of the policy's variables that may be read."""
+    """Yield each expression's path, text and result type, and the names of the policy variables in its scope."""
     names = [variable.name for variable in policy.spec.variables]
     for index, variable in enumerate(policy.spec.variables):
         yield f"spec.variables[{index}].expression", variable.expression, "", names[:index]
@@ -53,8 +58,8 @@ def _expressions(policy: Policy) -> Iterator[tuple[str, str, str, Sequence[str]]
         for index, each in enumerate(policy.spec.validations):
             yield f"spec.validations[{index}].expression", each.expression, "bool", names
             yield f"spec.validations[{index}].messageExpression", each.message_expression or "", "string", names
-        for index, note in enumerate(policy.spec.audit_annotations):
-            yield f"spec.auditAnnotations[{index}].valueExpression", note.value_expression, "", names
+        for index, annotation in enumerate(policy.spec.audit_annotations):
+            yield f"spec.auditAnnotations[{index}].valueExpression", annotation.value_expression, "", names
         return
     for index, mutation in enumerate(policy.spec.mutations):
         for field, part in (("applyConfiguration", mutation.apply_configuration), ("jsonPatch", mutation.json_patch)):

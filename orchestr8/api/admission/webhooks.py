@@ -1,4 +1,4 @@
-"""Define webhook configurations, and the choice of requests that they share with policies."""
+"""Webhook configurations, and the request-matching rules that they share with admission policies."""
 
 from __future__ import annotations
 
@@ -21,77 +21,81 @@ GROUP = "admissionregistration.k8s.io"
 class RuleWithOperations(ApiStruct, frozen=True, kw_only=True):
     """A RuleWithOperations matches requests by operation and resource. All lists must match; "*" matches all."""
 
-    api_groups: Annotated[tuple[str, ...], about("Groups of the resources.")] = ()
-    api_versions: Annotated[tuple[str, ...], about("Versions of the resources.")] = ()
+    api_groups: Annotated[tuple[str, ...], about("API groups of the resources.")] = ()
+    api_versions: Annotated[tuple[str, ...], about("API versions of the resources.")] = ()
     operations: Annotated[tuple[str, ...], about("CREATE, UPDATE, DELETE, CONNECT or *.")] = ()
     resources: Annotated[tuple[str, ...], about("Resources, such as pods, pods/status, pods/* or */scale.")] = ()
     scope: Annotated[str | None, about("Cluster, Namespaced or * for both.")] = None
 
 
 class MatchCondition(ApiStruct, frozen=True, kw_only=True):
-    """A MatchCondition is a further condition on a request, in the Common Expression Language."""
+    """A MatchCondition is an additional condition on a request, written in the Common Expression Language (CEL)."""
 
-    expression: Annotated[str, about("Must be true; object, oldObject and request are what is asked for.")] = always("")
-    name: Annotated[str, about("Name of the condition, for messages.")] = always("")
+    expression: Annotated[str, about("CEL expression that must be true. It can use object, oldObject and request.")] = (
+        always("")
+    )
+    name: Annotated[str, about("Name of the condition, used in messages.")] = always("")
 
 
 class ServiceReference(ApiStruct, frozen=True, kw_only=True):
-    """A ServiceReference names the Service of the cluster that a webhook is behind."""
+    """A ServiceReference identifies the Service in front of a webhook."""
 
     name: Annotated[str, about("Name of the Service.")] = always("")
     namespace: Annotated[str, about("Namespace of the Service.")] = always("")
-    path: Annotated[str | None, about("Path to ask under.")] = None
-    port: Annotated[Int32 | None, about("Port of the Service; 443 if not given.", zero_matters=True)] = None
+    path: Annotated[str | None, about("URL path to send requests to.")] = None
+    port: Annotated[Int32 | None, about("Port of the Service. Defaults to 443.", zero_matters=True)] = None
 
 
 REVIEW_VERSIONS = ("v1", "v1beta1")
 
 
-def review_version(read: Iterable[str]) -> str:
-    """Return the first review version that the webhook reads and we write, or "" when there is none."""
-    return next((each for each in read if each in REVIEW_VERSIONS), "")
+def review_version(supported: Iterable[str]) -> str:
+    """Return the first review version that both the webhook and we support, or "" if there is none."""
+    return next((each for each in supported if each in REVIEW_VERSIONS), "")
 
 
 class WebhookClientConfig(ApiStruct, frozen=True, kw_only=True):
     """WebhookClientConfig describes how to reach a webhook."""
 
-    ca_bundle: Annotated[bytes | None, about("PEM of the authorities whose certificates it may show.")] = None
-    service: Annotated[ServiceReference | None, about("The Service that it is behind.")] = None
-    url: Annotated[str | None, about("Its address, outside the cluster as a rule.", zero_matters=True)] = None
+    ca_bundle: Annotated[bytes | None, about("PEM CA bundle used to verify the webhook's certificate.")] = None
+    service: Annotated[ServiceReference | None, about("Service in front of the webhook.")] = None
+    url: Annotated[str | None, about("URL of the webhook, usually outside the cluster.", zero_matters=True)] = None
 
 
 class ValidatingWebhook(ApiStruct, frozen=True, kw_only=True):
-    """A ValidatingWebhook is a server that is asked whether to accept a request."""
+    """A ValidatingWebhook is a server that accepts or rejects requests."""
 
     admission_review_versions: Annotated[
-        tuple[str, ...], about("Versions of the review that the webhook understands.")
+        tuple[str, ...], about("AdmissionReview versions that the webhook supports.")
     ] = ()
     client_config: Annotated[WebhookClientConfig, about("How to reach the webhook.")] = empty(WebhookClientConfig)
-    failure_policy: Annotated[str | None, about("What to do when the webhook does not answer: Fail or Ignore.")] = None
+    failure_policy: Annotated[str | None, about("What to do if the call to the webhook fails: Fail or Ignore.")] = None
     match_conditions: Annotated[
-        tuple[MatchCondition, ...], about("Conditions that must all hold.", merge_key="name")
+        tuple[MatchCondition, ...], about("Conditions that must all be true.", merge_key="name")
     ] = ()
-    match_policy: Annotated[str | None, about("Exact, or Equivalent: other versions of a resource count too.")] = None
-    name: Annotated[str, about("A domain name, for messages.")] = always("")
-    namespace_selector: Annotated[LabelSelector | None, about("Labels of the namespaces it is asked for.")] = None
-    object_selector: Annotated[LabelSelector | None, about("Labels of the objects it is asked for.")] = None
-    rules: Annotated[tuple[RuleWithOperations, ...], about("The requests it is asked about; one must fit.")] = ()
-    side_effects: Annotated[str, about("None, or NoneOnDryRun.")] = always("")
-    timeout_seconds: Annotated[Int32 | None, about("How long to wait for an answer, 1 to 30 s.", zero_matters=True)] = (
+    match_policy: Annotated[str | None, about("Exact, or Equivalent to also match other versions of a resource.")] = (
+        None
+    )
+    name: Annotated[str, about("Fully qualified name of the webhook, used in messages.")] = always("")
+    namespace_selector: Annotated[LabelSelector | None, about("Selects namespaces by label.")] = None
+    object_selector: Annotated[LabelSelector | None, about("Selects objects by label.")] = None
+    rules: Annotated[tuple[RuleWithOperations, ...], about("Requests to send. At least one rule must match.")] = ()
+    side_effects: Annotated[str, about("Side effects of the webhook: None or NoneOnDryRun.")] = always("")
+    timeout_seconds: Annotated[Int32 | None, about("Timeout of a call, from 1 to 30 seconds.", zero_matters=True)] = (
         None
     )
 
 
 class MutatingWebhook(ValidatingWebhook, frozen=True, kw_only=True):
-    """A MutatingWebhook is a server that is asked whether to accept a request and may change its object."""
+    """A MutatingWebhook is a server that accepts or rejects requests and may modify their objects."""
 
     reinvocation_policy: Annotated[
-        str | None, about("IfNeeded: ask again when others changed the object after it.")
+        str | None, about("Never, or IfNeeded to call it again if a later step changes the object.")
     ] = None
 
 
 class ValidatingWebhookConfiguration(Object, frozen=True, kw_only=True):
-    """A ValidatingWebhookConfiguration lists webhooks that are called after all mutating ones, in parallel."""
+    """A ValidatingWebhookConfiguration lists webhooks that are called in parallel, after all mutating webhooks."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ValidatingWebhookConfiguration")
@@ -99,7 +103,7 @@ class ValidatingWebhookConfiguration(Object, frozen=True, kw_only=True):
 
 
 class MutatingWebhookConfiguration(Object, frozen=True, kw_only=True):
-    """A MutatingWebhookConfiguration lists webhooks that are called first, one after the other."""
+    """A MutatingWebhookConfiguration lists webhooks that are called in sequence, before validation."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("MutatingWebhookConfiguration")
@@ -139,7 +143,7 @@ def _default_webhook(webhook: ValidatingWebhook) -> ValidatingWebhook:
 CONDITION_VARIABLES = ("authorizer", "authorizer.requestResource", "object", "oldObject", "request")
 POLICY_VARIABLES = ("namespaceObject", *CONDITION_VARIABLES, "params", "variables")
 _OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
-_CONDITIONS = 64
+_MAX_CONDITIONS = 64
 
 
 def check_webhooks(
@@ -153,12 +157,12 @@ def check_webhooks(
         _check_webhook(errors, webhook, path)
 
 
-def check_review_versions(errors: FieldErrors, read: Sequence[str], path: str) -> None:
+def check_review_versions(errors: FieldErrors, supported: Sequence[str], path: str) -> None:
     expectation = f"must include at least one of {', '.join(REVIEW_VERSIONS)}"
-    if not read:
+    if not supported:
         errors.required(path, expectation)
-    elif not review_version(read):
-        errors.invalid(path, list(read), expectation)
+    elif not review_version(supported):
+        errors.invalid(path, list(supported), expectation)
 
 
 def _check_webhook(errors: FieldErrors, webhook: ValidatingWebhook, path: str) -> None:
@@ -186,13 +190,13 @@ def check_client(errors: FieldErrors, client: WebhookClientConfig, path: str) ->
     elif client.url is not None:
         try:
             url = urlsplit(client.url)
-            whole = url.scheme == "https" and bool(url.hostname) and url.port != 0
-        except ValueError:  # brackets or a port that make no sense
-            whole = False
-        if not whole:
-            errors.invalid(f"{path}.url", client.url, "must be an https:// address with a host")
+            is_valid = url.scheme == "https" and bool(url.hostname) and url.port != 0
+        except ValueError:  # malformed brackets or port
+            is_valid = False
+        if not is_valid:
+            errors.invalid(f"{path}.url", client.url, "must be an https:// URL with a host")
         elif url.username or url.query or url.fragment:
-            errors.invalid(f"{path}.url", client.url, "must have neither user, query nor fragment")
+            errors.invalid(f"{path}.url", client.url, "must not contain a user, query or fragment")
     elif client.service is not None:
         for field, value in (("name", client.service.name), ("namespace", client.service.namespace)):
             if not value:
@@ -232,8 +236,8 @@ def check_selectors(
 def check_conditions(
     errors: FieldErrors, conditions: Sequence[MatchCondition], path: str, variables: tuple[str, ...]
 ) -> None:
-    if len(conditions) > _CONDITIONS:
-        errors.too_many(path, len(conditions), _CONDITIONS)
+    if len(conditions) > _MAX_CONDITIONS:
+        errors.too_many(path, len(conditions), _MAX_CONDITIONS)
         return
     for index, condition in enumerate(conditions):
         if problem := syntax.qualified_name(condition.name):
@@ -249,7 +253,7 @@ def check_expression(
     expected_type: str = "",
     compile_: Callable[[str, tuple[str, ...]], Expression] = compile_expression,
 ) -> None:
-    """Check that an expression compiles and has a value of the type ``wanted``; "" accepts any type."""
+    """Check that an expression compiles and evaluates to ``expected_type``. "" accepts any type."""
     if not expression.strip():
         errors.required(path)
         return

@@ -1,14 +1,14 @@
-"""Track who manages which field, and carry out server-side apply. Pure: plain JSON values and shapes, no classes.
+"""Field ownership and server-side apply. Pure: works on plain JSON values and shapes, not on model classes.
 
-| file | answers |
+| file | contents |
 |---|---|
-| managers.py | what a write does to ``metadata.managedFields``: read this first |
-| updates.py | what of an object counts, and who manages it after an update |
-| applying.py | what an object becomes when somebody applies a configuration; who is in the way |
-| last_applied.py | how users of client-side apply pass over |
-| layout.py | of which parts a value consists that can be owned each; which of them differ between two values |
-| field_sets.py | sets of fields in Kubernetes' form FieldsV1, and what is done with sets |
+| managers.py | how a write changes ``metadata.managedFields`` (read this first) |
+| updates.py | which parts of an object are managed, and who owns them after an update |
+| applying.py | merging an applied configuration into an object, and pruning dropped fields |
+| last_applied.py | migration from client-side apply |
+| layout.py | splitting a value into separately owned parts, and comparing two values |
+| field_sets.py | field sets in Kubernetes' FieldsV1 format, and set operations |
 
-Source: Kubernetes, "Server-Side Apply", and the API reference of ManagedFieldsEntry.
-Why so: docs/development/design/server-side-apply.md.
+Sources: Kubernetes, "Server-Side Apply", and the API reference of ManagedFieldsEntry. Design:
+docs/development/design/server-side-apply.md.
 """

@@ -1,7 +1,7 @@
 """Merge an applied configuration into an object.
 
-What the configuration says is merged in. What the same manager applied before and leaves out now goes, unless somebody
-else manages it.
+Fields in the configuration are merged in. Fields that the same manager applied earlier and now omits are removed,
+unless another manager owns them.
 """
 
 from __future__ import annotations
@@ -15,41 +15,44 @@ from orchestr8.errors import BadRequest
 
 
 def check_unique(layout: Layout, config: Any, path: str = "") -> None:
-    """Raise BadRequest when a configuration names an item of a list twice: nothing would say which one counts."""
+    """Raise BadRequest if a list in the configuration has duplicate keys, which would make it ambiguous."""
     parts = layout.parts(config) or {}
     if isinstance(config, list) and parts and len(parts) < len(config):
         steps = [layout.step(item) for item in config]
-        twice = next(step for step in steps if steps.count(step) > 1)
-        raise BadRequest(f"{path}: duplicate entries for key {next(paths({twice: {}}))}")
+        duplicate = next(step for step in steps if steps.count(step) > 1)
+        raise BadRequest(f"{path}: duplicate entries for key {next(paths({duplicate: {}}))}")
     for step, item in parts.items():
         if isinstance(item, dict | list):
             check_unique(layout.below(step), item, path + next(paths({step: {}})))
 
 
 def merged(layout: Layout, live: Any, config: Any) -> Any:
-    """Return ``live`` with all that ``config`` says, without altering either. A null does not remove existing parts."""
-    ours, theirs = layout.parts(live), layout.parts(config)
-    if ours and config is None:
+    """Return ``live`` with ``config`` merged in, modifying neither. A null does not remove existing parts."""
+    live_parts, config_parts = layout.parts(live), layout.parts(config)
+    if live_parts and config is None:
         return live
-    if ours is None or theirs is None:
+    if live_parts is None or config_parts is None:
         return config
     both = {
-        step: merged(layout.below(step), ours[step], item) if step in ours else item for step, item in theirs.items()
+        step: merged(layout.below(step), live_parts[step], item) if step in live_parts else item
+        for step, item in config_parts.items()
     }
     if isinstance(live, dict):
         return live | {step.removeprefix("f:"): item for step, item in both.items()}
-    return _merge_order([(layout.step(item), item) for item in live], both, [step for step in both if step in ours])
+    return _merge_order(
+        [(layout.step(item), item) for item in live], both, [step for step in both if step in live_parts]
+    )
 
 
 def _merge_order(live: list[tuple[str, Any]], applied: dict[str, Any], shared: list[str]) -> list[Any]:
-    """Put the applied items in the order of the configuration. The others keep their places between them."""
+    """Order the applied items as in the configuration. Other items keep their positions between them."""
     result: list[Any] = []
     rest, expected = deque(live), deque(shared)
     for step, item in applied.items():
         while rest and (not expected or rest[0][0] != expected[0]):
-            other, its = rest.popleft()
+            other, other_item = rest.popleft()
             if other not in applied:
-                result.append(its)
+                result.append(other_item)
         if expected and expected[0] == step:
             expected.popleft()
         result.append(item)
@@ -57,25 +60,25 @@ def _merge_order(live: list[tuple[str, Any]], applied: dict[str, Any], shared: l
 
 
 def pruned(layout: Layout, value: Any, before: Fields, others_fields: Fields, *, top: bool = True) -> Any:
-    """Return ``value`` without the fields of ``before`` that nobody in ``kept`` manages, without altering it.
+    """Return a copy of ``value`` without the fields of ``before`` that are not in ``others_fields``.
 
-    An item of a list or map goes unless somebody else manages the item itself, even if others manage parts of it. An
-    object inside an object goes when nobody manages any of it, with the defaults that it was filled up with. Lists,
-    maps and top-level objects lose only what was applied: what else is in them may be the cluster's, which
-    ``managedFields`` need not name.
+    A list or map item is removed unless another manager owns the item itself, even if others own parts of it. A nested
+    object is removed, along with its defaults, if no manager owns any part of it. Lists, maps and top-level objects
+    lose only the applied entries, because the rest may have been written by the cluster, which does not always record
+    it in ``managedFields``.
     """
     parts = layout.parts(value) or {}
-    result: dict[str, Any] = {}  # None: gone
+    result: dict[str, Any] = {}  # None marks a removed part
     for step, applied in before.items():
         if step not in parts:
             continue
         part, others, below = parts[step], others_fields.get(step), layout.below(step)
         divisible = below.parts(part) is not None
         if layout.structure != "object":
-            goes = _owns_whole_value(applied) and (others is None or not _owns_whole_value(others))
+            remove = _owns_whole_value(applied) and (others is None or not _owns_whole_value(others))
         else:
-            goes = others is None and (not divisible or (below.structure == "object" and not top))
-        if goes:
+            remove = others is None and (not divisible or (below.structure == "object" and not top))
+        if remove:
             result[step] = None
         elif divisible:
             rest = pruned(below, part, applied, others or {}, top=False)
@@ -85,8 +88,8 @@ def pruned(layout: Layout, value: Any, before: Fields, others_fields: Fields, *,
     if isinstance(value, dict):
         items = {name: result.get(f"f:{name}", item) for name, item in value.items()}
         return {name: item for name, item in items.items() if item is not None or f"f:{name}" not in result}
-    left = [(layout.step(item), item) for item in value]
-    return [result.get(step, item) for step, item in left if result.get(step, item) is not None]
+    keyed_items = [(layout.step(item), item) for item in value]
+    return [result.get(step, item) for step, item in keyed_items if result.get(step, item) is not None]
 
 
 def _owns_whole_value(fields: Fields) -> bool:

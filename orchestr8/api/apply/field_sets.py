@@ -1,8 +1,9 @@
-"""Represent sets of fields as managedFields does (FieldsV1), with union, difference and the like.
+"""Field sets in the format of managedFields (FieldsV1), with union, difference and related operations.
 
-A set is a tree of dicts. Each key names one step down: ``f:spec`` a field, ``k:{"name":"web"}`` an item by its keys,
-``v:"x"`` an item by its value. ``.`` stands for the field itself; ``{}`` is short for a field with nothing else. At the
-top ``{}`` is the empty set. No function changes what it is given.
+A set is a tree of dicts in which each key is one path step: ``f:spec`` is a field, ``k:{"name":"web"}`` is a list item
+identified by its keys, and ``v:"x"`` is a list item identified by its value. ``.`` stands for the field itself, and
+``{}`` is shorthand for a field without children. At the top level, ``{}`` is the empty set. No function modifies its
+arguments.
 """
 
 from __future__ import annotations
@@ -19,85 +20,85 @@ _LEAF: Fields = {ITSELF: {}}
 
 def union(one: Fields, other: Fields) -> Fields:
     result = dict(one)
-    for step, theirs in other.items():
-        mine = result.get(step)
-        if mine is None:
-            result[step] = theirs
-        elif mine != theirs:
-            result[step] = union(mine or _LEAF, theirs or _LEAF)
+    for step, right in other.items():
+        left = result.get(step)
+        if left is None:
+            result[step] = right
+        elif left != right:
+            result[step] = union(left or _LEAF, right or _LEAF)
     return result
 
 
 def difference(one: Fields, other: Fields) -> Fields:
     """Return the fields that are in ``one`` and not in ``other``."""
     result: Fields = {}
-    for step, mine in one.items():
-        theirs = other.get(step)
-        if theirs is None:
-            result[step] = mine
+    for step, left in one.items():
+        right = other.get(step)
+        if right is None:
+            result[step] = left
         elif step != ITSELF:
-            _put(result, step, difference(mine or _LEAF, theirs or _LEAF))
+            _put(result, step, difference(left or _LEAF, right or _LEAF))
     return result
 
 
 def intersection(one: Fields, other: Fields) -> Fields:
     result: Fields = {}
-    for step, mine in one.items():
-        theirs = other.get(step)
-        if step == ITSELF and theirs is not None:
+    for step, left in one.items():
+        right = other.get(step)
+        if step == ITSELF and right is not None:
             result[step] = {}
-        elif theirs is not None:
-            _put(result, step, intersection(mine or _LEAF, theirs or _LEAF))
+        elif right is not None:
+            _put(result, step, intersection(left or _LEAF, right or _LEAF))
     return result
 
 
-def without_below(one: Fields, gone: Fields) -> Fields:
-    """Return ``one`` without the fields of ``gone`` and without everything below them."""
+def without_below(one: Fields, removed: Fields) -> Fields:
+    """Return ``one`` without the fields in ``removed`` and all their descendants."""
     result: Fields = {}
-    for step, mine in one.items():
-        ended = gone.get(step)
-        if ended is None:
-            result[step] = mine
-        elif ended:
-            _put(result, step, without_below(mine or _LEAF, ended))
+    for step, left in one.items():
+        removed_child = removed.get(step)
+        if removed_child is None:
+            result[step] = left
+        elif removed_child:
+            _put(result, step, without_below(left or _LEAF, removed_child))
     return result
 
 
 def is_set(value: Any) -> bool:
-    """Return whether ``value``, which a client sent, is a set of fields."""
+    """Return whether a client-supplied value is a well-formed field set."""
     return isinstance(value, dict) and all(
-        (not below if step == ITSELF else _is_step(step)) and is_set(below) for step, below in value.items()
+        (not children if step == ITSELF else _is_step(step)) and is_set(children) for step, children in value.items()
     )
 
 
 def paths(fields: Fields, parent: str = "") -> Iterator[str]:
-    """Yield each field as messages name it: ``.spec.template.spec.containers[name="web"].image``."""
-    for step, below in fields.items():
+    """Yield each field's path as used in messages: ``.spec.template.spec.containers[name="web"].image``."""
+    for step, children in fields.items():
         if step == ITSELF:
             yield parent
         else:
-            yield from paths(below or _LEAF, parent + _text(step))
+            yield from paths(children or _LEAF, parent + _format_step(step))
 
 
-def _put(result: Fields, step: str, below: Fields) -> None:
-    if below:
-        result[step] = {} if below == _LEAF else below
+def _put(result: Fields, step: str, children: Fields) -> None:
+    if children:
+        result[step] = {} if children == _LEAF else children
 
 
 def _is_step(step: str) -> bool:
-    sort, _, rest = step.partition(":")
-    if sort == "f":
+    prefix, _, rest = step.partition(":")
+    if prefix == "f":
         return True
     try:
         value = msgspec.json.decode(rest)
     except msgspec.DecodeError:
         return False
-    return isinstance(value, dict) if sort == "k" else sort in ("v", "i")
+    return isinstance(value, dict) if prefix == "k" else prefix in ("v", "i")
 
 
-def _text(step: str) -> str:
-    sort, _, rest = step.partition(":")
-    match sort:
+def _format_step(step: str) -> str:
+    prefix, _, rest = step.partition(":")
+    match prefix:
         case "f":
             return f".{rest}"
         case "k":

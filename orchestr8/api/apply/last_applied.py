@@ -1,8 +1,8 @@
-"""Read and write the annotation of client-side apply, and let its users pass over to server-side apply.
+"""Read and write the annotation of client-side apply, and support migration to server-side apply.
 
-kubectl first applies and then moves what `kubectl-client-side-apply` managed to itself. So that the first apply does
-not fail on fields that the user's own manifests set, they are no conflict for kubectl while they are as he left them.
-Source: Kubernetes, "Server-Side Apply", section on upgrading from client-side apply.
+kubectl applies first and only then takes over the fields of `kubectl-client-side-apply`. That first apply must not fail
+on fields from the user's own manifests, so they do not conflict with kubectl while they still have their last applied
+values. Source: Kubernetes, "Server-Side Apply", section on upgrading from client-side apply.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL = "kubectl"
 
 Object = dict[str, Any]
-_AS_GO_WRITES = {ord(char): f"\\u{ord(char):04x}" for char in "<>&\u2028\u2029"}
+_GO_JSON_ESCAPES = {ord(char): f"\\u{ord(char):04x}" for char in "<>&\u2028\u2029"}
 
 
 def with_last_applied(manifest: Object) -> Object:
@@ -27,12 +27,12 @@ def with_last_applied(manifest: Object) -> Object:
     annotations = {key: value for key, value in (metadata.get("annotations") or {}).items() if key != LAST_APPLIED}
     plain = {**manifest, "metadata": {**metadata, "annotations": annotations}}
     line = json.dumps(plain, sort_keys=True, separators=(",", ":"), ensure_ascii=False) + "\n"
-    line = line.translate(_AS_GO_WRITES)
+    line = line.translate(_GO_JSON_ESCAPES)
     return {**manifest, "metadata": {**metadata, "annotations": {**annotations, LAST_APPLIED: line}}}
 
 
 def last_applied(live: Object) -> Object:
-    """Return the manifest that was applied last, or {} if the object was made in some other way."""
+    """Return the last applied manifest, or {} if the object was not created by apply."""
     text = ((live.get("metadata") or {}).get("annotations") or {}).get(LAST_APPLIED)
     try:
         manifest = json.loads(text) if text else {}
@@ -42,9 +42,9 @@ def last_applied(live: Object) -> Object:
 
 
 def with_updated_annotation(value: Object, manifest: Object) -> Object:
-    """Return ``value`` with its annotation, if it has one, updated to ``manifest``, for users who go back to kubectl.
+    """Update the annotation of ``value``, if present, to ``manifest``, so that client-side apply keeps working.
 
-    An annotation that has grown too long is removed: client-side apply could not use it either.
+    An annotation that has grown too long is removed, since client-side apply could not use it either.
     """
     metadata = value.get("metadata") or {}
     annotations: dict[str, str] = metadata.get("annotations") or {}
@@ -57,7 +57,7 @@ def with_updated_annotation(value: Object, manifest: Object) -> Object:
 
 
 def last_applied_fields(layout: Layout, live: Object) -> Fields:
-    """Return the fields of the last applied manifest that still have its values."""
+    """Return the fields of the last applied manifest whose values are unchanged in ``live``."""
     manifest = last_applied(live)
-    changed, gone = differences(layout, manifest, live)
-    return without_below(difference(fields_of_value(layout, manifest), changed), gone)
+    changed, removed = differences(layout, manifest, live)
+    return without_below(difference(fields_of_value(layout, manifest), changed), removed)

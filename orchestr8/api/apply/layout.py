@@ -1,6 +1,6 @@
-"""Divide a value, by its shape, into the parts that can have owners: fields, keys of a map, items of a list.
+"""Split a value, according to its shape, into parts that can be owned separately: fields, map keys and list items.
 
-What is atomic has no parts. Where a shape is free, objects are owned key by key and lists as a whole. Source:
+Atomic values have no parts. In a free-form value, objects are owned key by key and lists as a whole. Source:
 Kubernetes, "Server-Side Apply", section on merge strategy.
 """
 
@@ -20,18 +20,18 @@ _encode = msgspec.json.Encoder(order="sorted").encode
 
 
 class Layout:
-    """Describe which parts of a value can have owners of their own.
+    """Describes which parts of a value can be owned separately.
 
-    The value is "atomic" (one owner), an "object" whose parts are fields, a "map" by key, "items" of a list by their
-    keys, or a "set" of list items by value. A layout is made once for a kind and used for every write; the layouts of
-    parts are made when they are first needed, and kept.
+    The structure is "atomic" (one owner), "object" (owned by field), "map" (by key), "items" (a list owned by item key)
+    or "set" (a list owned by item value). A kind's layout is built once and used for every write. The layouts of its
+    parts are built lazily and cached.
     """
 
-    __slots__ = ("_below", "_defaults", "_shape", "keys", "structure")
+    __slots__ = ("_children", "_defaults", "_shape", "keys", "structure")
 
     def __init__(self, shape: Shape, field: FieldInfo | None = None) -> None:
         self._shape = shape
-        self._below: dict[str, Layout] = {}
+        self._children: dict[str, Layout] = {}
         self.structure = _ownership(shape, field)
         self.keys = field.map_keys if field is not None and self.structure == "items" else ()
         item_fields = members(shape.item) if shape.item is not None else {}
@@ -40,10 +40,10 @@ class Layout:
         }
 
     def parts(self, value: Any) -> dict[str, Any] | None:
-        """Return the parts of ``value`` by their step in a set of fields, or None when it is owned as a whole.
+        """Return the parts of ``value`` keyed by their field set step, or None if it is owned as a whole.
 
-        Of items that are there twice the first counts. A value that does not fit its shape has no parts: whoever reads
-        the object refuses it.
+        Of duplicate items, the first is used. A value that does not match its shape has no parts; decoding rejects it
+        later.
         """
         match self.structure:
             case "object" | "map":
@@ -56,7 +56,7 @@ class Layout:
         return None
 
     def step(self, item: Any) -> str:
-        """Return the step that leads to an item of a list."""
+        """Return the field set step that identifies a list item."""
         if self.structure == "set":
             return f"v:{_encode(item).decode()}"
         values = item if isinstance(item, dict) else {}
@@ -64,7 +64,7 @@ class Layout:
         return f"k:{_encode({key: value for key, value in keys.items() if value is not None}).decode()}"
 
     def same(self, one: Any, other: Any) -> bool:
-        """Return whether two values mean the same: quantities and bytes can be written in several ways."""
+        """Return whether two values are equivalent. Quantities and bytes have several spellings."""
         if one == other or self._shape.scalar not in ("quantity", "bytes"):
             return bool(one == other)
         if self._shape.scalar == "bytes":
@@ -73,14 +73,14 @@ class Layout:
         return all(map(quantity.is_valid, texts)) and quantity.parse(texts[0]) == quantity.parse(texts[1])
 
     def below(self, step: str) -> Layout:
-        """Return the layout of a part. A part that the shape does not know may be anything."""
+        """Return the layout of a part. A part that is not in the shape is treated as free-form."""
         name = step if self.structure == "object" else ""
-        layout = self._below.get(name)
+        layout = self._children.get(name)
         if layout is None:
-            layout = self._below[name] = self._part(step)
+            layout = self._children[name] = self._build_child(step)
         return layout
 
-    def _part(self, step: str) -> Layout:
+    def _build_child(self, step: str) -> Layout:
         if self.structure == "object":
             field = members(self._shape).get(step.removeprefix("f:"))
             return Layout(field.shape, field) if field is not None else FREE
@@ -108,21 +108,21 @@ def layout_of(cls: type[ApiStruct]) -> Layout:
 
 
 class Differences(NamedTuple):
-    """Hold the fields that a new value adds or alters (``changed``) and those that it lacks (``gone``)."""
+    """The fields that a new value adds or modifies (``changed``) and the fields that it drops (``removed``)."""
 
     changed: Fields
-    gone: Fields
+    removed: Fields
 
 
 def fields_of_value(layout: Layout, value: Any, *, all_levels: bool = False) -> Fields:
-    """Return every field that ``value`` sets; ``{}`` stands for a field that has no parts.
+    """Return all fields that ``value`` sets. ``{}`` stands for a field without parts.
 
-    A container counts itself when it is an item or a map's value, and always with ``all_levels``: whoever makes an
-    object owns its containers, whoever applies to one owns only what stands in them.
+    A container is itself included if it is a list item or map value, or if ``all_levels`` is set. The creator of an
+    object owns its containers, whereas an applier owns only their contents.
     """
     fields: Fields = {}
     for step, item in (layout.parts(value) or {}).items():
-        if not isinstance(item, dict | list):  # most are not: worth a short cut
+        if not isinstance(item, dict | list):  # fast path for scalars, the common case
             fields[step] = {}
             continue
         below = fields_of_value(layout.below(step), item, all_levels=all_levels)
@@ -135,7 +135,7 @@ def fields_of_value(layout: Layout, value: Any, *, all_levels: bool = False) -> 
 def differences(layout: Layout, old: Any, new: Any) -> Differences:
     """Return the differences between two values of one layout, neither of which is atomic."""
     changed: Fields = {}
-    gone: Fields = {}
+    removed: Fields = {}
     before, after = layout.parts(old) or {}, layout.parts(new) or {}
     for step, item in after.items():
         if step not in before:
@@ -149,10 +149,10 @@ def differences(layout: Layout, old: Any, new: Any) -> Differences:
             inner = differences(below, before[step], item)
             if inner.changed:
                 changed[step] = inner.changed
-            if inner.gone:
-                gone[step] = inner.gone
-    gone |= {step: {} for step in before if step not in after}
-    return Differences(changed, gone)
+            if inner.removed:
+                removed[step] = inner.removed
+    removed |= {step: {} for step in before if step not in after}
+    return Differences(changed, removed)
 
 
 def _with_itself(layout: Layout, value: Any) -> Fields:

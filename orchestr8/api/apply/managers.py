@@ -1,9 +1,9 @@
-"""Compute what a write does to ``metadata.managedFields``: one entry for each manager and way of writing.
+"""Compute how a write changes ``metadata.managedFields``, which has one entry per manager and operation.
 
-A field belongs to whoever changed it last. An update takes fields over from others; an apply is told of the conflict,
-and takes them only by force. Several may apply the same value and then share the field. An object without entries was
-made by our own controllers, which keep none: updates leave it so, and the first apply finds all that is there in the
-hands of ``before-first-apply``.
+A field belongs to the manager that changed it last. An update takes fields from other managers, whereas an apply gets a
+conflict unless it is forced. Managers that apply the same value share the field. An object without entries was created
+by our own controllers, which do not record any. Updates keep it that way, and the first apply attributes all existing
+fields to ``before-first-apply``.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from orchestr8.api.meta import ManagedFieldsEntry
 from orchestr8.errors import Cause, Conflict
 
 Entries = tuple[ManagedFieldsEntry, ...]
-_Read = tuple[ManagedFieldsEntry, Fields]
+_DecodedEntry = tuple[ManagedFieldsEntry, Fields]
 
-_FORM = "FieldsV1"
-_BEFORE = "before-first-apply"
-_OLDEST = "ancient-changes"
-_UPDATERS_AT_MOST = 10  # of more, the oldest become one
-_LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
+_FIELDS_TYPE = "FieldsV1"
+_BEFORE_FIRST_APPLY = "before-first-apply"
+_ANCIENT_CHANGES = "ancient-changes"
+_MAX_UPDATERS = 10  # beyond this, the oldest entries are merged into one
+_MIN_TIME = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
 class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
-    """Identify who writes an object, how and when. ``api_version`` is the object's version as the writer sees it."""
+    """Who writes an object, how and when. ``api_version`` is the version that the writer uses."""
 
     manager: str
     operation: Literal["Apply", "Update"] = "Update"
@@ -47,15 +47,15 @@ class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
             operation=self.operation,
             api_version=self.api_version,
             time=self.now,
-            fields_type=_FORM,
+            fields_type=_FIELDS_TYPE,
             fields_v1=msgspec.Raw(canonical.encode(fields)),
             subresource=self.subresource or None,
         )
 
     def owns(self, entry: ManagedFieldsEntry) -> bool:
-        """Return whether the entry is this manager's own.
+        """Return whether the entry belongs to this manager.
 
-        Whoever applies in a newer version goes on with what he applied in an older one.
+        A manager that applies in a newer API version keeps the entry from its apply in an older version.
         """
         if (entry.manager, entry.operation) != (self.manager, self.operation):
             return False
@@ -72,38 +72,38 @@ def after_create(layout: Layout, empty: dict[str, Any], new: dict[str, Any], wri
 def after_update(
     layout: Layout, old: dict[str, Any], new: dict[str, Any], entries: Entries, writer: FieldManager
 ) -> Entries:
-    """Return the entries after ``writer`` has replaced ``old`` by ``new``."""
-    changed, gone = differences(layout, old, new)
-    if not entries or not (changed or gone):
+    """Return the entries after ``writer`` has replaced ``old`` with ``new``."""
+    changed, removed = differences(layout, old, new)
+    if not entries or not (changed or removed):
         return entries
-    others = [(entry, _read(entry)) for entry in entries if not writer.owns(entry)]
-    mine = without_below(_fields_of(entries, writer), gone)
-    return _sorted_entries(_remaining_entries(others, changed, gone), writer, union(mine, changed))
+    others = [(entry, _decode_fields(entry)) for entry in entries if not writer.owns(entry)]
+    owned = without_below(_fields_of(entries, writer), removed)
+    return _sorted_entries(_remaining_entries(others, changed, removed), writer, union(owned, changed))
 
 
 def after_apply(
     layout: Layout, live: dict[str, Any], config: dict[str, Any], entries: Entries, writer: FieldManager, force: bool
 ) -> tuple[dict[str, Any], Entries]:
-    """Return what ``live`` becomes when ``writer`` applies ``config``, and the entries afterwards.
+    """Return the object and its entries after ``writer`` applies ``config`` to ``live``.
 
-    Raises BadRequest for an item that is given twice and, without ``force``, Conflict with a cause for each field that
-    somebody else manages.
+    Raises BadRequest for duplicate list items. Unless ``force`` is set, raises Conflict with one cause for each changed
+    field that another manager owns.
     """
     check_unique(layout, config)
     unchanged = entries
     if not entries and live:
-        before = msgspec.structs.replace(writer, manager=_BEFORE, operation="Update", subresource="")
+        before = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY, operation="Update", subresource="")
         entries = (before.entry(fields_of_value(layout, live, all_levels=True)),)
-    mine, claimed = _fields_of(entries, writer), fields_of_value(layout, config)
-    others = [(entry, _read(entry)) for entry in entries if not writer.owns(entry)]
+    owned, claimed = _fields_of(entries, writer), fields_of_value(layout, config)
+    others = [(entry, _decode_fields(entry)) for entry in entries if not writer.owns(entry)]
     managed = reduce(union, (fields for _, fields in others), claimed)
-    new = pruned(layout, merged(layout, live, config), mine, managed)
-    changed, gone = differences(layout, live, new)
-    if not (changed or gone) and mine == claimed:
+    new = pruned(layout, merged(layout, live, config), owned, managed)
+    changed, removed = differences(layout, live, new)
+    if not (changed or removed) and owned == claimed:
         return live, unchanged
     if not force:
-        _check(layout, live, changed, others, writer)
-    return new, _sorted_entries(_remaining_entries(others, changed, gone), writer, claimed)
+        _check_conflicts(layout, live, changed, others, writer)
+    return new, _sorted_entries(_remaining_entries(others, changed, removed), writer, claimed)
 
 
 def after_other_version(
@@ -115,30 +115,31 @@ def after_other_version(
     writer: FieldManager,
     force: bool,
 ) -> Entries:
-    """Return the entries after a write in another version than ``api_version``.
+    """Update the entries of ``api_version`` after a write that used a different version.
 
-    In ``api_version`` the write replaced ``old`` by ``new``; entries of that version lose the fields that changed.
-    Raises Conflict as ``after_apply`` does.
+    ``old`` and ``new`` are the object before and after the write, converted to ``api_version``. Entries of that version
+    lose the fields that changed. Raises Conflict as ``after_apply`` does.
     """
-    changed, gone = differences(layout, old, new)
-    theirs = [(entry, _read(entry)) for entry in entries if entry.api_version == api_version]
+    changed, removed = differences(layout, old, new)
+    in_version = [(entry, _decode_fields(entry)) for entry in entries if entry.api_version == api_version]
     if writer.operation == "Apply" and not force:
-        _check(layout, old, changed, theirs, writer)
+        _check_conflicts(layout, old, changed, in_version, writer)
     return tuple(
-        left
+        remaining
         for entry in entries
-        for left in (
-            [entry] if entry.api_version != api_version else _remaining_entries([(entry, _read(entry))], changed, gone)
+        for remaining in (
+            [entry]
+            if entry.api_version != api_version
+            else _remaining_entries([(entry, _decode_fields(entry))], changed, removed)
         )
     )
 
 
 def initial_entries(entries: Entries, by_client: Entries) -> Entries:
-    """Return the entries that a write starts from: the client's own if it sent valid ones, else the object's
-    ``entries``.
+    """Return the entries that a write starts from: the client's if they are valid, otherwise ``entries``.
 
-    A client may replace them, or reset them with a single empty entry. Entries that it leaves out, or that are invalid,
-    do not count: most clients know nothing of them.
+    A client may replace the entries, or reset them by sending a single empty entry. Missing or invalid entries are
+    ignored, because most clients are unaware of managedFields.
     """
     if not by_client or by_client == entries:
         return entries
@@ -150,59 +151,63 @@ def initial_entries(entries: Entries, by_client: Entries) -> Entries:
 # -- entries ---------------------------------------------------------------------------------------
 
 
-def _read(entry: ManagedFieldsEntry) -> Fields:
+def _decode_fields(entry: ManagedFieldsEntry) -> Fields:
     fields: Fields = msgspec.json.decode(entry.fields_v1 or b"{}")
     return fields
 
 
 def _fields_of(entries: Entries, writer: FieldManager) -> Fields:
-    return reduce(union, (_read(entry) for entry in entries if writer.owns(entry)), {})
+    return reduce(union, (_decode_fields(entry) for entry in entries if writer.owns(entry)), {})
 
 
-def _remaining_entries(others: list[_Read], changed: Fields, gone: Fields) -> list[ManagedFieldsEntry]:
-    """Return what the other managers still manage after ``changed`` has gone over to the writer."""
-    left: list[ManagedFieldsEntry] = []
+def _remaining_entries(others: list[_DecodedEntry], changed: Fields, removed: Fields) -> list[ManagedFieldsEntry]:
+    """Return the other managers' entries after the writer has taken over ``changed``."""
+    remaining: list[ManagedFieldsEntry] = []
     for entry, before in others:
-        fields = difference(without_below(before, gone), changed)
+        fields = difference(without_below(before, removed), changed)
         if fields == before:
-            left.append(entry)
+            remaining.append(entry)
         elif fields:
-            left.append(msgspec.structs.replace(entry, fields_v1=msgspec.Raw(canonical.encode(fields))))
-    return left
+            remaining.append(msgspec.structs.replace(entry, fields_v1=msgspec.Raw(canonical.encode(fields))))
+    return remaining
 
 
 def _sorted_entries(others: list[ManagedFieldsEntry], writer: FieldManager, fields: Fields) -> Entries:
-    """Sort the entries as Kubernetes does: those of applies first, then by time."""
+    """Sort the entries as Kubernetes does: Apply before Update, then by time."""
     entries = [*others, writer.entry(fields)] if fields else others
     if len(entries) < 2:
         return tuple(entries)
     updaters = sorted((entry for entry in entries if entry.operation == "Update"), key=_age_key)
-    if len(updaters) > _UPDATERS_AT_MOST:
-        oldest = updaters[: len(updaters) - _UPDATERS_AT_MOST + 1]
-        together = msgspec.Raw(canonical.encode(reduce(union, map(_read, oldest))))
+    if len(updaters) > _MAX_UPDATERS:
+        oldest = updaters[: len(updaters) - _MAX_UPDATERS + 1]
+        combined = msgspec.Raw(canonical.encode(reduce(union, map(_decode_fields, oldest))))
         updaters = updaters[len(oldest) :]
-        updaters.append(msgspec.structs.replace(oldest[-1], manager=_OLDEST, subresource=None, fields_v1=together))
+        updaters.append(
+            msgspec.structs.replace(oldest[-1], manager=_ANCIENT_CHANGES, subresource=None, fields_v1=combined)
+        )
     appliers = [entry for entry in entries if entry.operation != "Update"]
     return (*sorted(appliers, key=_age_key), *sorted(updaters, key=_age_key))
 
 
 def _age_key(entry: ManagedFieldsEntry) -> tuple[dt.datetime, str, str]:
-    return entry.time or _LONG_AGO, entry.manager or "", entry.subresource or ""
+    return entry.time or _MIN_TIME, entry.manager or "", entry.subresource or ""
 
 
 def _is_valid(entry: ManagedFieldsEntry) -> bool:
-    if not entry.manager or entry.operation not in ("Apply", "Update") or entry.fields_type != _FORM:
+    if not entry.manager or entry.operation not in ("Apply", "Update") or entry.fields_type != _FIELDS_TYPE:
         return False
-    return is_set(_read(entry))
+    return is_set(_decode_fields(entry))
 
 
 # -- conflicts -------------------------------------------------------------------------------------
 
 
-def _check(layout: Layout, live: dict[str, Any], changed: Fields, others: list[_Read], writer: FieldManager) -> None:
-    """Raise Conflict, worded as in Kubernetes, when the change touches fields that others manage."""
-    passed_over = last_applied_fields(layout, live) if writer.manager == KUBECTL else {}
-    overlaps = [(entry, difference(intersection(fields, changed), passed_over)) for entry, fields in others]
+def _check_conflicts(
+    layout: Layout, live: dict[str, Any], changed: Fields, others: list[_DecodedEntry], writer: FieldManager
+) -> None:
+    """Raise Conflict, with Kubernetes' wording, if the change touches fields that other managers own."""
+    migrated = last_applied_fields(layout, live) if writer.manager == KUBECTL else {}
+    overlaps = [(entry, difference(intersection(fields, changed), migrated)) for entry, fields in others]
     conflicts = [(_describe(entry), list(paths(fields))) for entry, fields in overlaps if fields]
     causes = tuple(
         Cause(path, f"conflict with {manager}", "FieldManagerConflict") for manager, each in conflicts for path in each
@@ -215,7 +220,7 @@ def _check(layout: Layout, live: dict[str, Any], changed: Fields, others: list[_
 
 
 def _describe(entry: ManagedFieldsEntry) -> str:
-    """Name a manager as messages do: ``"kubectl-edit" using apps/v1``."""
+    """Format a manager for messages: ``"kubectl-edit" using apps/v1``."""
     manager = f'"{entry.manager}"'
     if entry.subresource:
         manager += f' with subresource "{entry.subresource}"'

@@ -1,4 +1,4 @@
-"""Compute who manages which field after an update of a whole object, by a client or a controller."""
+"""Compute field ownership after a client or controller updates a whole object."""
 
 from __future__ import annotations
 
@@ -17,15 +17,17 @@ SERVER_METADATA = {*IDENTITY, "creationTimestamp", "generation", "managedFields"
 
 
 def after_update(kind: Kind, layout: Layout, old: Any, new: Any, entries: Entries, writer: FieldManager) -> Entries:
-    """Return the entries after ``writer`` has replaced ``old`` by ``new``, both objects of ``kind``."""
-    was, becomes = (manageable_part(kind, codec.to_builtins(each), writer.subresource) for each in _differing(old, new))
-    return managers.after_update(layout, was, becomes, entries, writer)
+    """Return the entries after ``writer`` has replaced ``old`` with ``new``, both objects of ``kind``."""
+    before, after = (
+        manageable_part(kind, codec.to_builtins(each), writer.subresource) for each in _changed_parts(old, new)
+    )
+    return managers.after_update(layout, before, after, entries, writer)
 
 
 def manageable_part(kind: Kind, value: dict[str, Any], subresource: str) -> dict[str, Any]:
-    """Return the part of an object's JSON that can have managers.
+    """Return the part of an object's JSON that managers can own.
 
-    That is all but the metadata that the server sets; the status counts only for writes to /status.
+    This excludes server-set metadata. The status is included only for writes to /status.
     """
     if subresource == "status":
         return {"status": value["status"]} if "status" in value else {}
@@ -37,10 +39,10 @@ def manageable_part(kind: Kind, value: dict[str, Any], subresource: str) -> dict
     return {"metadata": metadata, **managed}
 
 
-def _differing(old: Any, new: Any) -> Iterator[Any]:
-    """Yield both objects reduced to the top-level fields in which they differ.
+def _changed_parts(old: Any, new: Any) -> Iterator[Any]:
+    """Yield both objects, reduced to the top-level fields that differ.
 
-    Reading the whole of each would cost an update more than everything else here.
+    Converting the whole objects would otherwise dominate the cost of an update.
     """
     names = [name for name in new.__struct_fields__ if getattr(old, name) != getattr(new, name)]
     for each in (old, new):

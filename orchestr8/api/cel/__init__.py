@@ -1,16 +1,16 @@
-"""Evaluate the Common Expression Language (CEL), as rules of custom kinds and admission policies use it. Pure.
+"""An evaluator for the Common Expression Language (CEL), used by custom kinds and admission policies. Pure.
 
-| file | answers |
+| file | contents |
 |---|---|
-| engine.py | how others compile and evaluate an expression |
-| tokens.py, parser.py | how a text becomes a tree |
-| compiler.py | how a tree is checked and becomes a function |
-| declared.py, schema_types.py | what is known of a variable when an expression is written |
-| macros.py | what binds variables: all, exists, map, transformList ... |
-| values.py, access.py | which values there are and when they are equal; their fields and items |
-| cost.py | when an evaluation has taken too long |
-| library/ | which operators and functions there are |
-| names.py, schema_values.py | under which names and as which types an expression finds the fields of an object |
+| engine.py | the public interface for compiling and evaluating expressions |
+| tokens.py, parser.py | lexer and parser |
+| compiler.py | type-checks a syntax tree and compiles it to a function |
+| declared.py, schema_types.py | static types of variables |
+| macros.py | macros that bind variables: all, exists, map, transformList ... |
+| values.py, access.py | value types, equality, and field and index access |
+| cost.py | the cost limit of an evaluation |
+| library/ | operators and functions |
+| names.py, schema_values.py | the names and types under which expressions see an object's fields |
 
-Within the package, an expression that has no value raises ValueError; engine.py turns that into EvaluationFailed.
+Within the package, evaluation errors are raised as ValueError, which engine.py converts to EvaluationFailed.
 """

@@ -1,4 +1,4 @@
-"""Read the fields of maps and the items of lists. After an optional value, every further step is optional too."""
+"""Field and index access on maps and lists. Accessing an optional value yields another optional value."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _KEY_TYPES = ("string", "int", "uint", "bool", "double")
 
 
 def item(container: Any, key: Any) -> Any:
-    """Return ``container[key]``, which is also ``container.key``."""
+    """Evaluate ``container[key]`` or ``container.key``."""
     if isinstance(container, dict):
         try:
             return container[checked_key(key)]
@@ -26,7 +26,7 @@ def item(container: Any, key: Any) -> Any:
 
 
 def optional_item(container: Any, key: Any) -> Optional:
-    """Return ``container[?key]``, which is also ``container.?key``."""
+    """Evaluate ``container[?key]`` or ``container.?key``."""
     if isinstance(container, Optional):
         return optional_item(container.value, key) if container.has_value else NONE
     if isinstance(container, dict):

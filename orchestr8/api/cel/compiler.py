@@ -1,7 +1,7 @@
-"""Check the tree of an expression, and turn it into a function of its variables.
+"""Type-check an expression's syntax tree and compile it to a function of its variables.
 
-Names and functions must exist, and a call must fit one of its function's overloads. What is not declared of variables,
-their fields and their items has the type dyn, and is checked by the evaluation.
+Names and functions must exist, and each call must match an overload. Variables, fields and items without a declared
+type have the type dyn and are checked at evaluation time.
 """
 
 from __future__ import annotations
@@ -18,27 +18,28 @@ from orchestr8.api.cel.parser import SyntaxNode, dotted_name
 from orchestr8.api.cel.tokens import CompilationFailed
 from orchestr8.api.cel.values import DYN, NO_OVERLOAD, NONE, TYPE_NAMES, Optional, Type, checked_bool, type_of
 
-_NODES_PER_UNIT = 4  # of the cost of a round: literals and fields cost nothing themselves
+_NODES_PER_UNIT = 4  # for the cost of a loop iteration, since literals and fields are otherwise free
 _OBJECT_TYPES = ("Object", "JSONPatch")
 
 
 class Code(NamedTuple):
-    """Hold a compiled part of an expression, and the type of its value."""
+    """A compiled subexpression and its result type."""
 
     run: Run
     type: str
     declared: Declared = ANYTHING
 
 
-Scope = Mapping[str, Code]  # how each variable is read
+Scope = Mapping[str, Code]  # the code that reads each variable
 
 
 def compile_tree(tree: SyntaxNode, variables: Mapping[str, Declared], makes_objects: bool) -> Code:
     """Compile a whole expression. Raises CompilationFailed.
 
-    With ``makes_objects``, ``Object.spec{replicas: 3}`` and ``JSONPatch{op: "add"}`` are maps of their fields.
+    With ``makes_objects``, object literals such as ``Object.spec{replicas: 3}`` and ``JSONPatch{op: "add"}`` are
+    allowed and evaluate to maps.
     """
-    scope = {name: _code(_reader(name), declared) for name, declared in variables.items()}
+    scope = {name: _code(_variable_reader(name), declared) for name, declared in variables.items()}
     return _Compiler(makes_objects).compile(tree, scope)
 
 
@@ -106,7 +107,7 @@ class _Compiler:
         return self._typed(node, scope, "bool")
 
     def _typed(self, node: SyntaxNode, scope: Scope, *expected: str) -> Run:
-        return _expected(self.compile(node, scope), node, *expected).run
+        return _expect_type(self.compile(node, scope), node, *expected).run
 
     def _choice(self, node: SyntaxNode, scope: Scope) -> Code:
         test = self._condition(node.children[0], scope)
@@ -121,7 +122,7 @@ class _Compiler:
     # -- lists, maps and objects --------------------------------------------------------------------------------
 
     def _entry(self, entry: SyntaxNode, scope: Scope) -> Callable[[Variables], Optional]:
-        """Compile the value of an entry as one that may be absent."""
+        """Compile an entry's value so that it evaluates to an Optional."""
         if entry.value:
             optional = self._typed(entry.children[-1], scope, Optional.TYPE)
             return lambda variables: _checked_optional(optional(variables))
@@ -180,15 +181,15 @@ class _Compiler:
         results = {each.result for each in library.declared(name, is_method, types)}
         if not results or (name in ("_==_", "_!=_") and len(set(types) - {DYN, "null_type"}) > 1):
             raise _no_overload(node, name, types)
-        run = _caller(name, is_method, [code.run for code in codes])
+        run = _compile_call(name, is_method, [code.run for code in codes])
         if name == "_[_]" and codes[0].declared.items is not None:
             return _code(run, codes[0].declared.items)
         return Code(run, results.pop() if len(results) == 1 else DYN)
 
-    # -- what binds variables, or leaves an argument out --------------------------------------------------------
+    # -- macros that bind variables or evaluate arguments lazily ------------------------------------------------
 
     def _declare(self, names: Sequence[SyntaxNode], scope: Scope) -> tuple[tuple[int, ...], dict[str, Code]]:
-        """Return the places of new variables, and the scope that has them."""
+        """Allocate slots for new variables, and return them with the extended scope."""
         slots, inner = tuple(range(self._slots, self._slots + len(names))), dict(scope)
         self._slots += len(names)
         for name, slot in zip(names, slots, strict=True):
@@ -200,26 +201,26 @@ class _Compiler:
         return slots, inner
 
     def _loop(self, macro: Macro, node: SyntaxNode, scope: Scope) -> Code:
-        container, _, declared = _expected(self.compile(node.children[0], scope), node.children[0], "list", "map")
+        container, _, declared = _expect_type(self.compile(node.children[0], scope), node.children[0], "list", "map")
         names = node.children[1 : 1 + macro.variable_count]
         slots, inner = self._declare(names, scope)
         if declared.items is not None and (declared.type == "list" or len(names) == 2):
             inner[names[-1].value] = _code(itemgetter(slots[-1]), declared.items)
         before = self._nodes
-        counts = self._condition(node.children[-2], inner) if macro.filters else None
+        condition = self._condition(node.children[-2], inner) if macro.filters else None
         last = self._condition(node.children[-1], inner) if macro.tests else self.compile(node.children[-1], inner).run
         units = 1 + (self._nodes - before) // _NODES_PER_UNIT
 
         def run(variables: Variables) -> Any:
             rounds = macros.rounds(container(variables), slots, variables, units)
-            if counts is not None:
-                rounds = (each for each in rounds if checked_bool(counts(variables)))
+            if condition is not None:
+                rounds = (each for each in rounds if checked_bool(condition(variables)))
             return macro.fold(rounds, variables, last)
 
         return Code(run, macro.result_type)
 
     def _bind(self, arguments: Sequence[SyntaxNode], scope: Scope) -> Code:
-        """Compile ``cel.bind``. Its value is computed when it is first read: one that is not read may be an error."""
+        """Compile ``cel.bind``. The value is evaluated lazily, so an error in an unused value is ignored."""
         (slot,), inner = self._declare(arguments[:1], scope)
         value = self.compile(arguments[1], scope)
 
@@ -268,13 +269,13 @@ def _code(run: Run, declared: Declared) -> Code:
     return Code(run, declared.type, declared)
 
 
-def _expected(code: Code, node: SyntaxNode, *types: str) -> Code:
+def _expect_type(code: Code, node: SyntaxNode, *types: str) -> Code:
     if code.type not in (DYN, *types) and not (code.type == "null_type" and any(map(library.is_nullable, types))):
         raise CompilationFailed(f"expected type '{' or '.join(types)}' but found '{code.type}'", node.position)
     return code
 
 
-def _caller(name: str, is_method: bool, arguments: Sequence[Run]) -> Run:
+def _compile_call(name: str, is_method: bool, arguments: Sequence[Run]) -> Run:
     reads_arguments = name not in library.CONSTANT_COST
 
     def run(variables: Variables) -> Any:
@@ -288,7 +289,7 @@ def _caller(name: str, is_method: bool, arguments: Sequence[Run]) -> Run:
     return run
 
 
-def _reader(name: str) -> Run:
+def _variable_reader(name: str) -> Run:
     def read(variables: Variables) -> Any:
         if name not in variables:
             raise ValueError(f"no such attribute(s): {name}")

@@ -1,6 +1,6 @@
-"""Count the work of one evaluation, and end it at Kubernetes' limit for one expression.
+"""Track the cost of an evaluation and abort it at Kubernetes' per-expression limit.
 
-A call costs one unit, and so do an item of a list and ten characters of a text that it reads or makes.
+A call costs one unit, as does each list item and every ten string characters that it reads or produces.
 """
 
 from __future__ import annotations
@@ -10,27 +10,27 @@ from contextvars import ContextVar
 LIMIT = 1_000_000
 _CHARS_PER_UNIT = 10
 
-_left: ContextVar[list[int]] = ContextVar("cost left")
+_remaining: ContextVar[list[int]] = ContextVar("cost left")
 
 
 class BudgetSpent(Exception):
-    """End an evaluation. This is no ValueError, which ``||`` and ``exists`` may get over."""
+    """Aborts an evaluation. It is not a ValueError, because ``||`` and ``exists`` can absorb those."""
 
 
 def start() -> None:
-    """Give the evaluation that begins in this thread its whole budget."""
-    _left.set([LIMIT])
+    """Reset the budget for a new evaluation in this thread."""
+    _remaining.set([LIMIT])
 
 
 def spent() -> int:
-    """Return what the last evaluation in this thread has cost."""
-    return LIMIT - _left.get()[0]
+    """Return the cost of the last evaluation in this thread."""
+    return LIMIT - _remaining.get()[0]
 
 
 def charge(units: int) -> None:
-    left = _left.get()
-    left[0] -= units
-    if left[0] < 0:
+    remaining = _remaining.get()
+    remaining[0] -= units
+    if remaining[0] < 0:
         raise BudgetSpent
 
 
@@ -39,7 +39,7 @@ def charge_text(chars: int) -> None:
 
 
 def of_value(value: object) -> int:
-    """Return what it costs to go through a text or a list once."""
+    """Return the cost of traversing a string or list once."""
     if isinstance(value, str | bytes):
         return len(value) // _CHARS_PER_UNIT
     return len(value) if isinstance(value, list | tuple) else 0

@@ -1,4 +1,4 @@
-"""Describe what is known of a variable before it has a value, so that mistakes are found when they are written."""
+"""Static types of variables, which let the compiler catch mistakes when an expression is written."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from orchestr8.api.cel.values import DYN
 
 
 class Declared(NamedTuple):
-    """Hold a type. An object is a map with ``fields`` and no others; ``items`` are those of a list or any other map."""
+    """A static type. An object is a map with fixed ``fields``; ``items`` is the element type of a list or other map."""
 
     type: str = DYN
     fields: Mapping[str, Declared] | None = None

@@ -1,9 +1,8 @@
-"""Compile and evaluate expressions.
+"""Compile and evaluate CEL expressions.
 
-An evaluation ends at Kubernetes' cost limit, and regular expressions are RE2: no expression and no object can hold a
-master up. Expressions are compiled once and kept. The compiler and its library are loaded with the first expression, so
-that the command line and a master whose cluster has none do not pay for them.
-Source: Kubernetes, "Common Expression Language in Kubernetes".
+Evaluation stops at Kubernetes' cost limit and regular expressions use RE2, so no expression or object can stall a
+master. Compiled expressions are cached. The compiler and its library are imported on first use, so the CLI and clusters
+without expressions do not pay for them. Source: Kubernetes, "Common Expression Language in Kubernetes".
 """
 
 from __future__ import annotations
@@ -18,41 +17,41 @@ from orchestr8.api.cel.declared import ANYTHING, Declared
 from orchestr8.api.cel.values import to_json
 from orchestr8.errors import BadRequest, Orchestr8Error
 
-_COMPILED = 2_048
-_EXPRESSION_CHARS = 32_768  # longer than any that people write
+_CACHE_SIZE = 2_048
+_EXPRESSION_CHARS = 32_768  # longer than any realistic expression
 _MESSAGE_CHARS = 1_000  # a message may quote the object
 
 
 class EvaluationFailed(Orchestr8Error):
-    """Raised when an expression has no value for these variables, such as one that reads a missing field."""
+    """Raised when an expression cannot be evaluated, for example because it reads a missing field."""
 
     code = "EvaluationFailed"
 
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """Hold a compiled expression. ``type_name`` is BOOL, STRING, INT ..., or DYN when it depends on the variables."""
+    """A compiled expression. ``type_name`` is BOOL, STRING, INT ..., or DYN if the type depends on the variables."""
 
     _run: Callable[[dict[Any, Any]], Any]
     type_name: str
 
     def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """Return the expression's value, as values.py defines it. Raises EvaluationFailed."""
+        """Return the expression's value, as a type from values.py. Raises EvaluationFailed."""
         return _within_budget(lambda: self._run(dict(variables)))
 
     def evaluate_to_json(self, variables: Mapping[str, Any]) -> Any:
-        """Return the expression's value as plain JSON that shares nothing. Raises EvaluationFailed."""
+        """Return the expression's value as a plain JSON deep copy. Raises EvaluationFailed."""
         return _within_budget(lambda: to_json(self._run(dict(variables))))
 
 
-@lru_cache(_COMPILED)
+@lru_cache(_CACHE_SIZE)
 def compile_expression(text: str, variables: tuple[str, ...], *, makes_objects: bool = False) -> Expression:
-    """Compile an expression that may use the given variables. Raises BadRequest for text that is no such expression."""
+    """Compile an expression that may use the given variables. Raises BadRequest if it is invalid."""
     return _compile(text, dict.fromkeys(variables, ANYTHING), makes_objects)
 
 
 def type_problem(text: str, variables: Mapping[str, Declared], result: str = "", *, makes_objects: bool = False) -> str:
-    """Return why an expression does not fit the types of its variables, or its value is no ``result``; or ""."""
+    """Type-check an expression against its variables and the ``result`` type. Return the error, or ""."""
     try:
         type_name = _compile(text, variables, makes_objects).type_name
     except BadRequest as error:
@@ -78,15 +77,16 @@ def _compile(text: str, variables: Mapping[str, Declared], makes_objects: bool) 
 
 
 def compile_object(text: str, variables: tuple[str, ...]) -> Expression:
-    """Compile an expression that may make objects, as a mutation does. Raises BadRequest.
+    """Compile an expression that may construct objects, as mutations do. Raises BadRequest.
 
-    ``Object{spec: Object.spec{replicas: 3}}`` is a map; its fields are checked when the object is put together.
+    ``Object{spec: Object.spec{replicas: 3}}`` evaluates to a map, whose fields are checked when the mutation is
+    applied.
     """
     return compile_expression(text, variables, makes_objects=True)
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Return whether an RE2 pattern is found in ``text``; False for a pattern that cannot be read."""
+    """Return whether an RE2 pattern matches anywhere in ``text``. An invalid pattern never matches."""
     from orchestr8.api.cel.library.patterns import compiled
 
     try:
@@ -96,7 +96,7 @@ def matches(pattern: str, text: str) -> bool:
 
 
 def pattern_problem(pattern: str) -> str:
-    """Return what is wrong with an RE2 pattern, or ""."""
+    """Return the syntax error in an RE2 pattern, or "" if it is valid."""
     from orchestr8.api.cel.library.patterns import compiled
 
     try:

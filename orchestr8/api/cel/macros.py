@@ -1,8 +1,8 @@
-"""Evaluate the macros that go through a list or a map, with one variable or two.
+"""Macros that iterate over a list or map, with one or two variables.
 
-Each gets the container, and ``rounds``: an iterator that binds the variables to the next item, and yields that item.
-With one variable it is an item of a list or a key of a map; with two, the first is the index or key.
-Source: the CEL language definition, "Macros"; cel-go's extensions "TwoVarComprehensions" and "Lists".
+Each macro receives an iterator from ``rounds``, which binds the variables to the next item and yields it. A single
+variable is a list item or a map key. With two variables, the first is the index or key. Sources: the CEL language
+definition, "Macros"; cel-go's "TwoVarComprehensions" and "Lists" extensions.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from orchestr8.api.cel import cost
 from orchestr8.api.cel.library.lists import sorted_by
 from orchestr8.api.cel.values import NO_OVERLOAD, checked_bool
 
-Variables = dict[Any, Any]  # the caller's by name, and those that macros bind by a number
+Variables = dict[Any, Any]  # the caller's variables by name, and macro variables by slot number
 Run = Callable[[Variables], Any]
 Fold = Callable[[Iterator[Any], Variables, Run], Any]
 
 
 class Macro(NamedTuple):
-    """Describe one form of a macro. ``fold`` gets the rounds, the variables and the last argument.
+    """One form of a macro. ``fold`` receives the iterator, the variables and the last argument.
 
-    With ``filters``, the argument before the last says which rounds count.
+    If ``filters`` is set, the second-to-last argument is a condition that selects the items.
     """
 
     variable_count: int
@@ -34,7 +34,7 @@ class Macro(NamedTuple):
 
 
 def decide(decisive: bool, tests: Iterable[Run], variables: Variables) -> bool:
-    """Return ``decisive`` if one of the tests gives it, even if others have no value: this is ``||`` and ``&&``."""
+    """Evaluate ``||`` or ``&&``: return ``decisive`` if any test yields it, even if other tests fail."""
     failure: ValueError | None = None
     for test in tests:
         try:
@@ -48,7 +48,7 @@ def decide(decisive: bool, tests: Iterable[Run], variables: Variables) -> bool:
 
 
 def rounds(container: Any, slots: tuple[int, ...], variables: Variables, units: int) -> Iterator[Any]:
-    """Bind the variables in ``slots`` for one round after the other, and yield the first. A round costs ``units``."""
+    """Bind the variables in ``slots`` for each iteration and yield the first. Each iteration costs ``units``."""
     if not isinstance(container, dict | list | tuple):
         raise ValueError(NO_OVERLOAD)
     if len(slots) == 1:
@@ -111,7 +111,7 @@ _TRANSFORMS = (
     ("transformMap", 2, "map", _to_map),
     ("transformMapEntry", 2, "map", _to_entries),
 )
-# By name and number of arguments.
+# Keyed by name and number of arguments.
 MACROS: dict[tuple[str, int], Macro] = {
     **{(name, count + 1): Macro(count, "bool", fold, tests=True) for name, fold in _TESTS.items() for count in (1, 2)},
     **{

@@ -16,17 +16,17 @@ _PRECEDENCE = {
 
 
 class SyntaxNode(NamedTuple):
-    """Hold one part of an expression.
+    """A node of the syntax tree.
 
     | kind | value | children |
     |---|---|---|
-    | literal, name | the value, the name | |
-    | field, optional_field | its name | whose it is |
-    | call, method | the function, or an operator as ``_+_`` | the arguments; of a method, its receiver first |
+    | literal, name | the value or the name | |
+    | field, optional_field | the field name | the operand |
+    | call, method | the function, or an operator such as ``_+_`` | the receiver of a method, then the arguments |
     | logic | ``&&`` or ``||`` | all operands |
     | choice | | condition, then, else |
-    | list, map, object | the type of an object | entries |
-    | entry | whether it is optional | the key, except in a list, and the value |
+    | list, map, object | the type name, for an object | entries |
+    | entry | whether it is optional | the key (except in a list) and the value |
     """
 
     kind: Literal[
@@ -39,12 +39,12 @@ class SyntaxNode(NamedTuple):
 
 
 def parse(text: str) -> SyntaxNode:
-    """Return the tree of an expression. Raises CompilationFailed, and RecursionError for one that is too deep."""
-    return _Parser(text).whole()
+    """Parse an expression. Raises CompilationFailed, or RecursionError if it is nested too deeply."""
+    return _Parser(text).parse_all()
 
 
 def dotted_name(node: SyntaxNode) -> str:
-    """Return the text of a node such as ``a.b.c``, or "" for any other."""
+    """Return the dotted name that a node represents, such as ``a.b.c``, or "" for other nodes."""
     parts = []
     while node.kind == "field":
         parts.append(node.value)
@@ -57,7 +57,7 @@ class _Parser:
         self._tokens = tokens(text)
         self._next = next(self._tokens)
 
-    def whole(self) -> SyntaxNode:
+    def parse_all(self) -> SyntaxNode:
         node = self._expression()
         if self._next.kind != "end":
             raise self._unexpected("<EOF>")
@@ -65,7 +65,7 @@ class _Parser:
 
     def _expression(self) -> SyntaxNode:
         condition, position = self._binary(1), self._next.position
-        if not self._takes("?"):
+        if not self._accept("?"):
             return condition
         then = self._binary(1)
         self._expect(":")
@@ -74,10 +74,10 @@ class _Parser:
     def _binary(self, lowest: int) -> SyntaxNode:
         left = self._unary()
         while self._next.kind == "mark" and (level := _PRECEDENCE.get(self._next.text, 0)) >= lowest:
-            operator = self._take()
+            operator = self._advance()
             operands = [left, self._binary(level + 1)]
             if operator.text in ("&&", "||"):
-                while self._takes(operator.text):
+                while self._accept(operator.text):
                     operands.append(self._binary(level + 1))
                 left = SyntaxNode("logic", operator.position, operator.text, tuple(operands))
             else:
@@ -87,27 +87,29 @@ class _Parser:
 
     def _unary(self) -> SyntaxNode:
         position = self._next.position
-        if self._takes("!"):
+        if self._accept("!"):
             return SyntaxNode("call", position, "!_", (self._unary(),))
-        if not self._takes("-"):
+        if not self._accept("-"):
             return self._members(self._primary())
         if type(self._next.value) in (int, float):
-            return self._members(_literal(-self._take().value, position))
+            return self._members(_literal(-self._advance().value, position))
         return SyntaxNode("call", position, "-_", (self._unary(),))
 
     def _members(self, node: SyntaxNode) -> SyntaxNode:
         while True:
             position = self._next.position
-            if self._takes("."):
-                is_optional, name = self._takes("?"), self._field_name()
-                if not is_optional and self._takes("("):
+            if self._accept("."):
+                is_optional, name = self._accept("?"), self._field_name()
+                if not is_optional and self._accept("("):
                     node = SyntaxNode("method", position, name, (node, *self._sequence(self._expression, ")")))
                 else:
                     node = SyntaxNode("optional_field" if is_optional else "field", position, name, (node,))
-            elif self._takes("["):
-                node = SyntaxNode("call", position, "_[?_]" if self._takes("?") else "_[_]", (node, self._expression()))
+            elif self._accept("["):
+                node = SyntaxNode(
+                    "call", position, "_[?_]" if self._accept("?") else "_[_]", (node, self._expression())
+                )
                 self._expect("]")
-            elif self._next.text == "{" and (name := dotted_name(node)) and self._takes("{"):
+            elif self._next.text == "{" and (name := dotted_name(node)) and self._accept("{"):
                 node = SyntaxNode("object", position, name, self._sequence(self._object_entry, "}"))
             else:
                 return node
@@ -115,63 +117,63 @@ class _Parser:
     def _primary(self) -> SyntaxNode:
         position = self._next.position
         if self._next.kind == "literal":
-            return _literal(self._take().value, position)
-        if self._takes("("):
+            return _literal(self._advance().value, position)
+        if self._accept("("):
             node = self._expression()
             self._expect(")")
             return node
-        if self._takes("["):
+        if self._accept("["):
             return SyntaxNode("list", position, None, self._sequence(self._list_entry, "]"))
-        if self._takes("{"):
+        if self._accept("{"):
             return SyntaxNode("map", position, None, self._sequence(self._map_entry, "}"))
-        self._takes(".")
+        self._accept(".")
         if self._next.kind != "word":
             raise self._unexpected("a value")
-        name = self._take().text
-        if self._takes("("):
+        name = self._advance().text
+        if self._accept("("):
             return SyntaxNode("call", position, name, self._sequence(self._expression, ")"))
         return SyntaxNode("name", position, name)
 
     def _list_entry(self) -> SyntaxNode:
-        return SyntaxNode("entry", self._next.position, self._takes("?"), (self._expression(),))
+        return SyntaxNode("entry", self._next.position, self._accept("?"), (self._expression(),))
 
     def _map_entry(self) -> SyntaxNode:
-        position, is_optional, key = self._next.position, self._takes("?"), self._expression()
+        position, is_optional, key = self._next.position, self._accept("?"), self._expression()
         self._expect(":")
         return SyntaxNode("entry", position, is_optional, (key, self._expression()))
 
     def _object_entry(self) -> SyntaxNode:
-        position, is_optional, name = self._next.position, self._takes("?"), self._field_name()
+        position, is_optional, name = self._next.position, self._accept("?"), self._field_name()
         self._expect(":")
         return SyntaxNode("entry", position, is_optional, (SyntaxNode("literal", position, name), self._expression()))
 
     def _sequence(self, read: Callable[[], SyntaxNode], end: str) -> tuple[SyntaxNode, ...]:
         nodes = []
-        while not self._takes(end):
+        while not self._accept(end):
             nodes.append(read())
-            if not self._takes(","):
+            if not self._accept(","):
                 self._expect(end)
                 break
         return tuple(nodes)
 
     def _field_name(self) -> str:
         if self._next.kind not in ("word", "quoted"):
-            raise self._unexpected("the name of a field")
-        return self._take().text
+            raise self._unexpected("a field name")
+        return self._advance().text
 
-    def _take(self) -> Token:
+    def _advance(self) -> Token:
         token, self._next = self._next, next(self._tokens)
         return token
 
-    def _takes(self, mark: str) -> bool:
-        """Take the next token if it is this mark."""
+    def _accept(self, mark: str) -> bool:
+        """Consume the next token if it is this punctuation mark, and return whether it was."""
         is_next = self._next.text == mark and self._next.kind == "mark"
         if is_next:
-            self._take()
+            self._advance()
         return is_next
 
     def _expect(self, mark: str) -> None:
-        if not self._takes(mark):
+        if not self._accept(mark):
             raise self._unexpected(f"'{mark}'")
 
     def _unexpected(self, expected: str) -> CompilationFailed:

@@ -1,7 +1,7 @@
-"""Present an object as a rule sees it. Source: Kubernetes, "Validation rules", section on the type system.
+"""Convert an object to the values that a rule sees. Source: Kubernetes, "Validation rules", section on the type system.
 
-A value has the type that its schema says: a whole number may be a double, and a text a timestamp, a duration or bytes.
-A field that is null is absent.
+Each value gets the type that its schema declares: an integer may become a double, and a string may become a timestamp,
+a duration or bytes. Null fields are treated as absent.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ def to_cel(schema: JSONSchemaProps, value: Any) -> Any:
 def _object(schema: JSONSchemaProps, value: dict[str, Any]) -> dict[str, Any]:
     fields = {}
     for name, item in value.items():
-        below = schema_of_field(schema, name)
-        seen = to_cel(below, item) if below is not None else item
+        field_schema = schema_of_field(schema, name)
+        converted = to_cel(field_schema, item) if field_schema is not None else item
         if name not in schema.properties:
-            fields[name] = seen
+            fields[name] = converted
         elif item is not None:
-            fields[escaped(name)] = seen
-            if name in RESERVED:  # after a dot, such a word needs no escape
-                fields[name] = seen
+            fields[escaped(name)] = converted
+            if name in RESERVED:  # reserved words need no escaping after a dot
+                fields[name] = converted
     return fields
 
 
@@ -52,8 +52,8 @@ def _list(schema: JSONSchemaProps, value: list[Any]) -> list[Any]:
 
 
 def _formatted(format_name: str, text: str) -> Any:
-    """Return the value of a text with a format. One that cannot be read, from before its schema, stays a text."""
-    from orchestr8.api.cel.library import conversions, times  # loaded with the first expression
+    """Convert a string with a format. An invalid string, stored before the schema required it, stays a string."""
+    from orchestr8.api.cel.library import conversions, times  # imported on first use
 
     with suppress(ValueError):
         match format_name:

@@ -1,4 +1,4 @@
-"""Split an expression into words, marks and literals. Source: the CEL language definition, "Syntax"."""
+"""The CEL lexer. Source: the CEL language definition, "Syntax"."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _CONSTANTS = {"true": True, "false": False, "null": None}
 
 
 class CompilationFailed(Exception):
-    """Report what is wrong with an expression, and at which character."""
+    """An error in an expression, with its character position."""
 
     def __init__(self, message: str, position: int) -> None:
         super().__init__(message)
@@ -38,7 +38,7 @@ class CompilationFailed(Exception):
 
 
 class Token(NamedTuple):
-    """Hold one token. A ``quoted`` one is the name of a field between backticks."""
+    """A token. A ``quoted`` token is a field name in backticks."""
 
     kind: Literal["literal", "word", "quoted", "mark", "end"]
     text: str
@@ -47,7 +47,7 @@ class Token(NamedTuple):
 
 
 def tokens(text: str) -> Iterator[Token]:
-    """Yield the tokens, and one of kind ``end`` after them. Raises CompilationFailed."""
+    """Yield the tokens, followed by an ``end`` token. Raises CompilationFailed."""
     position = 0
     while position < len(text):
         match = _TOKEN.match(text, position)
@@ -90,7 +90,7 @@ def _text(literal: str, is_raw: bool) -> str | bytes:
     quotes = 3 if quoted[:3] in ('"""', "'''") else 1
     text = quoted[quotes:-quotes]
     if is_bytes:
-        text = text.encode().decode("latin-1")  # one character for each byte, as an escape gives it
+        text = text.encode().decode("latin-1")  # one character per byte, to match what escapes produce
     if not is_raw:
         text = _ESCAPE.sub(lambda match: _unescaped(match[1], is_bytes), text)
     return text.encode("latin-1") if is_bytes else text

@@ -1,6 +1,7 @@
-"""Define the values of expressions, their equality and their order. Source: the CEL language definition.
+"""CEL value types, with their equality and ordering. Source: the CEL language definition.
 
-JSON's values are Python's own; a tuple is a list. The classes here and in library/ are the other types.
+JSON values are represented by the native Python types, and a tuple counts as a list. The classes here and in library/
+represent the other types.
 """
 
 from __future__ import annotations
@@ -11,25 +12,25 @@ from typing import Any, ClassVar
 
 from orchestr8.api.cel import cost
 
-DYN = "dyn"  # the type of what only the evaluation tells
+DYN = "dyn"  # the type of values that are only known at evaluation time
 NO_OVERLOAD = "no such overload"
 INT_MIN, INT_MAX, UINT_MAX = -(2**63), 2**63 - 1, 2**64 - 1
 
 
 class Uint(int):
-    """Hold an unsigned integer."""
+    """An unsigned integer."""
 
     __slots__ = ()
 
 
 class UnorderedList(list[Any]):
-    """Hold a list whose schema says that it is a set, or a map by ``keys``. Its order does not count."""
+    """A list whose schema declares it a set, or a map by ``keys``. Equality ignores the order."""
 
     keys: tuple[str, ...] = ()
 
 
 class Opaque:
-    """Stand for a type that JSON does not have. Two values are equal when ``==`` says so."""
+    """Base class of the types that JSON does not have. Values are compared with ``==``."""
 
     __slots__ = ()
     TYPE: ClassVar[str]
@@ -37,7 +38,7 @@ class Opaque:
 
 @dataclass(frozen=True, slots=True)
 class Type(Opaque):
-    """Hold a type as a value, as ``type(1)`` gives it."""
+    """A type as a value, such as the result of ``type(1)``."""
 
     TYPE = "type"
     name: str
@@ -45,7 +46,7 @@ class Type(Opaque):
 
 @dataclass(frozen=True, slots=True)
 class Optional(Opaque):
-    """Hold one value or none."""
+    """A value that may be absent."""
 
     TYPE = "optional_type"
     value: Any
@@ -57,7 +58,7 @@ NONE = Optional(None, has_value=False)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Timestamp(Opaque):
-    """Hold a time since 1970, and the offset from UTC that it was written with."""
+    """Nanoseconds since the Unix epoch, with the UTC offset that the time was written in."""
 
     TYPE = "google.protobuf.Timestamp"
     nanos: int
@@ -66,7 +67,7 @@ class Timestamp(Opaque):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Duration(Opaque):
-    """Hold a length of time."""
+    """A duration in nanoseconds."""
 
     TYPE = "google.protobuf.Duration"
     nanos: int
@@ -115,7 +116,7 @@ def checked_bool(value: Any) -> bool:
 
 
 def equal(one: Any, other: Any) -> bool:
-    """Return whether two values are equal. Numbers are compared by value; other types that differ are unequal."""
+    """Return whether two values are equal. Numbers compare by value; otherwise different types are unequal."""
     name, other_name = type_of(one), type_of(other)
     if name != other_name:
         return name in _NUMBERS and other_name in _NUMBERS and one == other
@@ -148,7 +149,7 @@ def contains(items: Any, wanted: Any) -> bool:
 
 
 def compare(one: Any, other: Any) -> int:
-    """Return -1, 0 or 1. Raises ValueError for values that have no order."""
+    """Return -1, 0 or 1. Raises ValueError if the values cannot be ordered."""
     name, other_name = type_of(one), type_of(other)
     if name in _NUMBERS and other_name in _NUMBERS:
         if one != one or other != other:

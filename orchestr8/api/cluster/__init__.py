@@ -1,1 +1,1 @@
-"""Define nodes, priorities, quotas, and the settings of the whole cluster."""
+"""Nodes, priorities, quotas and cluster-wide settings."""

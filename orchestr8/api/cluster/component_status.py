@@ -1,4 +1,4 @@
-"""Define ComponentStatus, which `kubectl get componentstatuses` and older tools read. It is never stored.
+"""ComponentStatus, which `kubectl get componentstatuses` and older tools read. It is never stored.
 
 Source: the Kubernetes API reference, "ComponentStatus".
 """
@@ -15,21 +15,21 @@ from orchestr8.api.meta import Object, ObjectMeta
 
 
 class ComponentCondition(ApiStruct, frozen=True, kw_only=True):
-    """A ComponentCondition says whether a component works."""
+    """A ComponentCondition reports whether a component is healthy."""
 
     type: Annotated[str, about("Always Healthy.")] = always("")
     status: Annotated[str, about("True or False.")] = always("")
-    error: Annotated[str | None, about("Why it does not work.")] = None
-    message: Annotated[str | None, about("What it says when it works.")] = None
+    error: Annotated[str | None, about("Error reported by an unhealthy component.")] = None
+    message: Annotated[str | None, about("Message reported by a healthy component.")] = None
 
 
 class ComponentStatus(Object, frozen=True, kw_only=True):
-    """A ComponentStatus reports on a part of the masters, by Kubernetes' name for it."""
+    """A ComponentStatus reports the health of a control plane component, under its Kubernetes name."""
 
     api_version: str = always("v1")
     kind: str = always("ComponentStatus")
-    metadata: Annotated[ObjectMeta, about("Name of the part.")] = empty(ObjectMeta)
-    conditions: Annotated[tuple[ComponentCondition, ...], about("Its health.", merge_key="type")] = ()
+    metadata: Annotated[ObjectMeta, about("Name of the component.")] = empty(ObjectMeta)
+    conditions: Annotated[tuple[ComponentCondition, ...], about("Health of the component.", merge_key="type")] = ()
 
 
 def _row(component: ComponentStatus, now: dt.datetime) -> list[Cell]:
@@ -47,9 +47,9 @@ KINDS: tuple[Kind, ...] = (
         level=2,
         columns=(
             NAME,
-            Column("Status", "Whether it works."),
-            Column("Message", "What it says when it works."),
-            Column("Error", "Why it does not work."),
+            Column("Status", "Whether the component is healthy."),
+            Column("Message", "Message reported by a healthy component."),
+            Column("Error", "Error reported by an unhealthy component."),
         ),
         row=_row,
     ),

@@ -1,4 +1,4 @@
-"""Define the section ``dns`` of ClusterSettings: which servers resolve names that are not the cluster's own."""
+"""The ``dns`` section of ClusterSettings: the servers that resolve names outside the cluster."""
 
 from __future__ import annotations
 
@@ -14,25 +14,28 @@ _PORT = 53
 
 
 class DnsDomain(ApiStruct, frozen=True, kw_only=True):
-    """A DnsDomain names the DNS servers for the names below one domain."""
+    """A DnsDomain lists the DNS servers for one domain."""
 
-    suffix: Annotated[str, about("Domain whose names these servers know, such as corp.example.")] = always("")
+    suffix: Annotated[str, about("Domain that these servers resolve, such as corp.example.")] = always("")
     servers: Annotated[
-        tuple[str, ...], about("Addresses of DNS servers, with a port if it is not 53: 10.0.0.2 or 10.0.0.2:5353.")
+        tuple[str, ...], about("DNS server addresses with an optional port (default 53): 10.0.0.2 or 10.0.0.2:5353.")
     ] = always(())
 
 
 class DnsSettings(ApiStruct, frozen=True, kw_only=True):
-    """DnsSettings names the DNS servers that nodes ask for names outside the cluster."""
+    """DnsSettings lists the DNS servers that nodes query for names outside the cluster."""
 
     upstreams: Annotated[
-        tuple[str, ...], about("Addresses of DNS servers; those of each node's own resolv.conf unless set.")
+        tuple[str, ...], about("DNS server addresses. Defaults to the servers in each node's resolv.conf.")
     ] = ()
-    domains: Annotated[tuple[DnsDomain, ...], about("Domains with servers of their own.", merge_key="suffix")] = ()
+    domains: Annotated[
+        tuple[DnsDomain, ...], about("Domains that have their own DNS servers.", merge_key="suffix")
+    ] = ()
     kube_dns_service: Annotated[
         bool | None,
         about(
-            "Whether the Service kube-dns in kube-system is made when it is missing; default true.", zero_matters=True
+            "Whether to create the kube-dns Service in kube-system if it is missing. Defaults to true.",
+            zero_matters=True,
         ),
     ] = None
 
@@ -64,16 +67,22 @@ def check_dns(errors: FieldErrors, dns: DnsSettings, path: str) -> None:
     suffixes: set[str] = set()
     for index, domain in enumerate(dns.domains):
         item_path, suffix = f"{path}.domains[{index}]", domain.suffix.strip(".").lower()
-        problem = syntax.subdomain(suffix) if suffix else "name a domain, such as corp.example; all else is upstreams"
+        problem = (
+            syntax.subdomain(suffix)
+            if suffix
+            else ("must be a domain such as corp.example; use upstreams for all other names")
+        )
         if problem:
             errors.invalid(f"{item_path}.suffix", domain.suffix, problem)
         elif suffix == OWN_DOMAIN or suffix.endswith(f".{OWN_DOMAIN}"):
-            errors.invalid(f"{item_path}.suffix", domain.suffix, "names of the cluster are answered by the nodes")
+            errors.invalid(
+                f"{item_path}.suffix", domain.suffix, "cluster names are resolved by the nodes and cannot be forwarded"
+            )
         elif suffix in suffixes:
             errors.duplicate(f"{item_path}.suffix", domain.suffix)
         suffixes.add(suffix)
         if not domain.servers:
-            errors.required(f"{item_path}.servers", "the servers that know these names")
+            errors.required(f"{item_path}.servers", "the DNS servers for this domain")
         _check_servers(errors, domain.servers, f"{item_path}.servers")
 
 

@@ -1,7 +1,7 @@
-"""Tell a node's devices from the extended resources that somebody has written into its capacity.
+"""Distinguish a node's devices from extended resources that a user has added to its capacity.
 
-The node counts its devices itself and hands them to containers. The others are only numbers for the scheduler.
-Source: Kubernetes, "Advertise Extended Resources for a Node".
+The node counts its devices itself and assigns them to containers. Other extended resources are only numbers for the
+scheduler. Source: Kubernetes, "Advertise Extended Resources for a Node".
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.quantity import is_extended
 
-# The extended resources that the node has ever reported, with commas between them. One whose devices are gone stays
-# in it, so that no container starts without the device that it asks for.
+# Comma-separated list of all extended resources that the node has ever reported. A resource stays listed after its
+# devices disappear, so that no container starts without a device that it requests.
 DEVICES_ANNOTATION = "orchestr8.io/devices"
 
 
@@ -22,6 +22,6 @@ def device_resources(node: Node | None) -> frozenset[str]:
 
 
 def advertised(node: Node, amounts: Mapping[str, str]) -> dict[str, str]:
-    """Return those of the node's ``amounts`` that it does not report itself."""
+    """Return the extended resources in ``amounts`` that the node does not report itself."""
     devices = device_resources(node)
     return {name: amount for name, amount in amounts.items() if is_extended(name) and name not in devices}

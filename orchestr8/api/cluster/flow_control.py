@@ -1,4 +1,4 @@
-"""Define FlowSchema, which sorts requests into priority levels, and PriorityLevelConfiguration, which weighs a level.
+"""FlowSchema, which assigns requests to priority levels, and PriorityLevelConfiguration, which sizes a level.
 
 Source: the Kubernetes API reference, flowcontrol.apiserver.k8s.io/v1.
 """
@@ -28,23 +28,23 @@ class GroupSubject(ApiStruct, frozen=True, kw_only=True):
 class ServiceAccountSubject(ApiStruct, frozen=True, kw_only=True):
     """A ServiceAccountSubject names service accounts."""
 
-    name: Annotated[str, about("Name of the account, or * for all of the namespace.")] = always("")
-    namespace: Annotated[str, about("Namespace of the account.")] = always("")
+    name: Annotated[str, about("Name of the service account, or * for all in the namespace.")] = always("")
+    namespace: Annotated[str, about("Namespace of the service account.")] = always("")
 
 
 class FlowSubject(ApiStruct, frozen=True, kw_only=True):
-    """A FlowSubject says whose requests a rule is about."""
+    """A FlowSubject identifies the users whose requests a rule matches."""
 
     group: Annotated[GroupSubject | None, about("The group, if the kind is Group.")] = None
     kind: Annotated[str, about("User, Group or ServiceAccount.")] = always("")
-    service_account: Annotated[ServiceAccountSubject | None, about("The account, if the kind is ServiceAccount.")] = (
-        None
-    )
+    service_account: Annotated[
+        ServiceAccountSubject | None, about("The service account, if the kind is ServiceAccount.")
+    ] = None
     user: Annotated[UserSubject | None, about("The user, if the kind is User.")] = None
 
 
 class ResourcePolicyRule(ApiStruct, frozen=True, kw_only=True):
-    """A ResourcePolicyRule matches requests for objects."""
+    """A ResourcePolicyRule matches resource requests."""
 
     api_groups: Annotated[tuple[str, ...], about("API groups, or * for all.", list_type="set")] = always(())
     cluster_scope: Annotated[bool | None, about("Whether requests without a namespace match.")] = None
@@ -56,7 +56,7 @@ class ResourcePolicyRule(ApiStruct, frozen=True, kw_only=True):
 
 
 class NonResourcePolicyRule(ApiStruct, frozen=True, kw_only=True):
-    """A NonResourcePolicyRule matches requests for other paths."""
+    """A NonResourcePolicyRule matches requests for non-resource paths."""
 
     non_resource_urls: Annotated[
         tuple[str, ...], about("Paths such as /healthz or /healthz/*, or * for all.", list_type="set")
@@ -65,15 +65,15 @@ class NonResourcePolicyRule(ApiStruct, frozen=True, kw_only=True):
 
 
 class PolicyRulesWithSubjects(ApiStruct, frozen=True, kw_only=True):
-    """PolicyRulesWithSubjects matches what one of the subjects asks under one of the rules."""
+    """PolicyRulesWithSubjects matches a request if it comes from one of the subjects and matches one of the rules."""
 
-    non_resource_rules: Annotated[tuple[NonResourcePolicyRule, ...], about("Rules for paths that are no objects.")] = ()
-    resource_rules: Annotated[tuple[ResourcePolicyRule, ...], about("Rules for objects.")] = ()
-    subjects: Annotated[tuple[FlowSubject, ...], about("Who asks.")] = always(())
+    non_resource_rules: Annotated[tuple[NonResourcePolicyRule, ...], about("Rules for non-resource paths.")] = ()
+    resource_rules: Annotated[tuple[ResourcePolicyRule, ...], about("Rules for resources.")] = ()
+    subjects: Annotated[tuple[FlowSubject, ...], about("Users, groups and service accounts to match.")] = always(())
 
 
 class FlowDistinguisherMethod(ApiStruct, frozen=True, kw_only=True):
-    """A FlowDistinguisherMethod says who takes turns within a priority level."""
+    """A FlowDistinguisherMethod divides requests into flows, which share a priority level fairly."""
 
     type: Annotated[str, about("ByUser or ByNamespace.")] = always("")
 
@@ -85,26 +85,28 @@ class PriorityLevelConfigurationReference(ApiStruct, frozen=True, kw_only=True):
 
 
 class FlowSchemaSpec(ApiStruct, frozen=True, kw_only=True):
-    """FlowSchemaSpec says which requests get which priority level."""
+    """FlowSchemaSpec describes which requests are assigned to which priority level."""
 
     distinguisher_method: Annotated[
-        FlowDistinguisherMethod | None, about("Who takes turns; unset: all matching requests count as one.")
+        FlowDistinguisherMethod | None, about("How requests are divided into flows. If unset, they all form one flow.")
     ] = None
     matching_precedence: Annotated[
-        Int32 | None, about("From 1 to 10000, 1000 unless set. Of the schemas that match, the lowest counts.")
+        Int32 | None, about("From 1 to 10000; the matching schema with the lowest value wins. Defaults to 1000.")
     ] = None
     priority_level_configuration: Annotated[
-        PriorityLevelConfigurationReference, about("The level that matching requests get.")
+        PriorityLevelConfigurationReference, about("Priority level for matching requests.")
     ] = empty(PriorityLevelConfigurationReference)
-    rules: Annotated[tuple[PolicyRulesWithSubjects, ...], about("A request matches if one of these does.")] = ()
+    rules: Annotated[
+        tuple[PolicyRulesWithSubjects, ...], about("A request matches if any of these rules matches.")
+    ] = ()
 
 
 class FlowSchemaCondition(ApiStruct, frozen=True, kw_only=True):
     """A FlowSchemaCondition describes one aspect of the state of a FlowSchema."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str | None, about("True, False or Unknown.")] = None
     type: Annotated[str, about("Type of the condition, such as Dangling.")] = always("")
 
@@ -112,17 +114,19 @@ class FlowSchemaCondition(ApiStruct, frozen=True, kw_only=True):
 class FlowSchemaStatus(ApiStruct, frozen=True, kw_only=True):
     """FlowSchemaStatus holds the conditions of a FlowSchema."""
 
-    conditions: Annotated[tuple[FlowSchemaCondition, ...], about("Observations, one per type.", merge_key="type")] = ()
+    conditions: Annotated[
+        tuple[FlowSchemaCondition, ...], about("Current conditions, one per type.", merge_key="type")
+    ] = ()
 
 
 class FlowSchema(Object, frozen=True, kw_only=True):
-    """A FlowSchema gives a priority level to the requests that it matches."""
+    """A FlowSchema assigns a priority level to the requests that it matches."""
 
     api_version: str = always("flowcontrol.apiserver.k8s.io/v1")
     kind: str = always("FlowSchema")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[FlowSchemaSpec, about("Desired state.")] = empty(FlowSchemaSpec)
-    status: Annotated[FlowSchemaStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[FlowSchemaStatus, about("Observed state. Set by the system, not by users.")] = empty(
         FlowSchemaStatus
     )
 
@@ -130,32 +134,32 @@ class FlowSchema(Object, frozen=True, kw_only=True):
 class QueuingConfiguration(ApiStruct, frozen=True, kw_only=True):
     """A QueuingConfiguration sizes the queues of a priority level."""
 
-    hand_size: Annotated[Int32 | None, about("How many queues one flow may use; 8 unless set.")] = None
-    queue_length_limit: Annotated[Int32 | None, about("How many requests may wait in one queue; 50 unless set.")] = None
-    queues: Annotated[Int32 | None, about("How many queues there are; 64 unless set.")] = None
+    hand_size: Annotated[Int32 | None, about("Number of queues that one flow may use. Defaults to 8.")] = None
+    queue_length_limit: Annotated[Int32 | None, about("Maximum number of requests per queue. Defaults to 50.")] = None
+    queues: Annotated[Int32 | None, about("Number of queues. Defaults to 64.")] = None
 
 
 class LimitResponse(ApiStruct, frozen=True, kw_only=True):
-    """A LimitResponse says what happens to requests that cannot be served at once."""
+    """A LimitResponse describes how to handle requests that cannot be served immediately."""
 
-    queuing: Annotated[QueuingConfiguration | None, about("The queues, if the type is Queue.")] = None
+    queuing: Annotated[QueuingConfiguration | None, about("Queue settings, if the type is Queue.")] = None
     type: Annotated[str, about("Queue or Reject.")] = always("")
 
 
 class LimitedPriorityLevelConfiguration(ApiStruct, frozen=True, kw_only=True):
-    """A LimitedPriorityLevelConfiguration gives a level its share of the server."""
+    """A LimitedPriorityLevelConfiguration sets a priority level's share of the server's capacity."""
 
     borrowing_limit_percent: Annotated[
-        Int32 | None, about("How much the level may borrow from others, in percent of its share.", zero_matters=True)
+        Int32 | None, about("Capacity that the level may borrow, as a percentage of its own share.", zero_matters=True)
     ] = None
     lendable_percent: Annotated[
-        Int32 | None, about("How much of its share others may borrow, in percent.", zero_matters=True)
+        Int32 | None, about("Percentage of the level's share that other levels may borrow.", zero_matters=True)
     ] = None
-    limit_response: Annotated[LimitResponse, about("What happens to requests that cannot be served at once.")] = empty(
-        LimitResponse
+    limit_response: Annotated[LimitResponse, about("How to handle requests that cannot be served immediately.")] = (
+        empty(LimitResponse)
     )
     nominal_concurrency_shares: Annotated[
-        Int32 | None, about("The level's weight among all levels; 30 unless set.", zero_matters=True)
+        Int32 | None, about("Weight of the level relative to the other levels. Defaults to 30.", zero_matters=True)
     ] = None
 
 
@@ -163,27 +167,27 @@ class ExemptPriorityLevelConfiguration(ApiStruct, frozen=True, kw_only=True):
     """An ExemptPriorityLevelConfiguration describes a level whose requests never wait."""
 
     lendable_percent: Annotated[
-        Int32 | None, about("How much of its share others may borrow, in percent.", zero_matters=True)
+        Int32 | None, about("Percentage of the level's share that other levels may borrow.", zero_matters=True)
     ] = None
     nominal_concurrency_shares: Annotated[
-        Int32 | None, about("The share of the server that is set aside for the level.", zero_matters=True)
+        Int32 | None, about("Share of the server's capacity that is reserved for the level.", zero_matters=True)
     ] = None
 
 
 class PriorityLevelConfigurationSpec(ApiStruct, frozen=True, kw_only=True):
-    """PriorityLevelConfigurationSpec says how the requests of a level are served."""
+    """PriorityLevelConfigurationSpec describes how the requests of a priority level are served."""
 
-    exempt: Annotated[ExemptPriorityLevelConfiguration | None, about("Details, if the type is Exempt.")] = None
-    limited: Annotated[LimitedPriorityLevelConfiguration | None, about("Details, if the type is Limited.")] = None
+    exempt: Annotated[ExemptPriorityLevelConfiguration | None, about("Settings, if the type is Exempt.")] = None
+    limited: Annotated[LimitedPriorityLevelConfiguration | None, about("Settings, if the type is Limited.")] = None
     type: Annotated[str, about("Limited, or Exempt for requests that never wait.")] = always("")
 
 
 class PriorityLevelConfigurationCondition(ApiStruct, frozen=True, kw_only=True):
     """A PriorityLevelConfigurationCondition describes one aspect of the state of a priority level."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str | None, about("True, False or Unknown.")] = None
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -192,7 +196,7 @@ class PriorityLevelConfigurationStatus(ApiStruct, frozen=True, kw_only=True):
     """PriorityLevelConfigurationStatus holds the conditions of a priority level."""
 
     conditions: Annotated[
-        tuple[PriorityLevelConfigurationCondition, ...], about("Observations, one per type.", merge_key="type")
+        tuple[PriorityLevelConfigurationCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
 
 
@@ -201,8 +205,8 @@ class PriorityLevelConfiguration(Object, frozen=True, kw_only=True):
 
     api_version: str = always("flowcontrol.apiserver.k8s.io/v1")
     kind: str = always("PriorityLevelConfiguration")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PriorityLevelConfigurationSpec, about("Desired state.")] = empty(PriorityLevelConfigurationSpec)
-    status: Annotated[PriorityLevelConfigurationStatus, about("Observed state; set by the system, not by users.")] = (
+    status: Annotated[PriorityLevelConfigurationStatus, about("Observed state. Set by the system, not by users.")] = (
         empty(PriorityLevelConfigurationStatus)
     )

@@ -1,4 +1,4 @@
-"""Complete, check and show FlowSchemas and PriorityLevelConfigurations, and describe their kinds."""
+"""Defaults, validation and table columns for FlowSchema and PriorityLevelConfiguration."""
 
 from __future__ import annotations
 
@@ -102,11 +102,11 @@ def _check_subject(errors: FieldErrors, path: str, subject: FlowSubject) -> None
 
 def _check_resource_rule(errors: FieldErrors, path: str, rule: ResourcePolicyRule) -> None:
     _check_verbs(errors, f"{path}.verbs", rule.verbs)
-    _named(errors, f"{path}.apiGroups", rule.api_groups)
-    _named(errors, f"{path}.resources", rule.resources)
+    _check_names(errors, f"{path}.apiGroups", rule.api_groups)
+    _check_names(errors, f"{path}.resources", rule.resources)
     if rule.namespaces or not rule.cluster_scope:
         for item_path, name in numbered(
-            errors, f"{path}.namespaces", _named(errors, f"{path}.namespaces", rule.namespaces)
+            errors, f"{path}.namespaces", _check_names(errors, f"{path}.namespaces", rule.namespaces)
         ):
             check_text(errors, item_path, name, syntax.label)
 
@@ -114,18 +114,18 @@ def _check_resource_rule(errors: FieldErrors, path: str, rule: ResourcePolicyRul
 def _check_path_rule(errors: FieldErrors, path: str, rule: NonResourcePolicyRule) -> None:
     _check_verbs(errors, f"{path}.verbs", rule.verbs)
     path = f"{path}.nonResourceURLs"
-    for item_path, url in numbered(errors, path, _named(errors, path, rule.non_resource_urls)):
+    for item_path, url in numbered(errors, path, _check_names(errors, path, rule.non_resource_urls)):
         if not url.startswith("/") or " " in url or "//" in url or "*" in url.removesuffix("/*"):
-            errors.invalid(item_path, url, "must be a path such as /healthz, or one that ends with /*")
+            errors.invalid(item_path, url, "must be a path such as /healthz, optionally ending in /*")
 
 
 def _check_verbs(errors: FieldErrors, path: str, verbs: tuple[str, ...]) -> None:
-    if not set(_named(errors, path, verbs)) <= set(_VERBS):
+    if not set(_check_names(errors, path, verbs)) <= set(_VERBS):
         errors.not_supported(path, verbs, _VERBS)
 
 
-def _named(errors: FieldErrors, path: str, values: tuple[str, ...]) -> tuple[str, ...]:
-    """Check a list that has either names or * alone, and return the names."""
+def _check_names(errors: FieldErrors, path: str, values: tuple[str, ...]) -> tuple[str, ...]:
+    """Check that a list has either names or a single *, and return the names."""
     if not values:
         errors.required(path, "must contain at least one value")
     elif "*" in values and len(values) > 1:
@@ -223,11 +223,11 @@ KINDS: tuple[Kind, ...] = (
         validate=check_schema,
         columns=(
             NAME,
-            Column("PriorityLevel", "The level that matching requests get."),
-            Column("MatchingPrecedence", "Of the schemas that match, the lowest counts."),
-            Column("DistinguisherMethod", "Who takes turns within the level."),
+            Column("PriorityLevel", "Priority level for matching requests."),
+            Column("MatchingPrecedence", "The matching schema with the lowest value wins."),
+            Column("DistinguisherMethod", "How requests are divided into flows."),
             AGE,
-            Column("MissingPL", "Whether the level does not exist."),
+            Column("MissingPL", "Whether the priority level is missing."),
         ),
         row=_schema_row,
     ),
@@ -242,10 +242,10 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             Column("Type", "Limited or Exempt."),
-            Column("NominalConcurrencyShares", "The level's weight among all levels."),
-            Column("Queues", "How many queues there are."),
-            Column("HandSize", "How many queues one flow may use."),
-            Column("QueueLengthLimit", "How many requests may wait in one queue."),
+            Column("NominalConcurrencyShares", "Weight of the level relative to the other levels."),
+            Column("Queues", "Number of queues."),
+            Column("HandSize", "Number of queues that one flow may use."),
+            Column("QueueLengthLimit", "Maximum number of requests per queue."),
             AGE,
         ),
         row=_level_row,

@@ -1,4 +1,4 @@
-"""Define the section ``ingress`` of ClusterSettings: whether, where and how Ingresses are served."""
+"""The ``ingress`` section of ClusterSettings: whether, where and how Ingresses are served."""
 
 from __future__ import annotations
 
@@ -11,52 +11,52 @@ from orchestr8.api.fields import ApiStruct, Int32, about
 
 HTTP_PORT = 80
 HTTPS_PORT = 443
-HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"  # made by each node from its own Debian package
-CADDY_IMAGE = "localhost/orchestr8-ingress:1"  # likewise, by nodes that lack the former
-HAPROXY_FEATURE = "HAProxy"  # in the status of a node that has the package
+HAPROXY_IMAGE = "localhost/orchestr8-haproxy:1"  # built by each node from its own Debian package
+CADDY_IMAGE = "localhost/orchestr8-ingress:1"  # built the same way, by nodes without HAProxy
+HAPROXY_FEATURE = "HAProxy"  # declared in the status of a node that has the package
 
 
 class ExternalAccountBinding(ApiStruct, frozen=True, kw_only=True):
-    """ExternalAccountBinding names the customer's account at an authority that asks for one, such as ZeroSSL."""
+    """ExternalAccountBinding identifies your account at a certificate authority that requires one, such as ZeroSSL."""
 
-    key_id: Annotated[str | None, about("Identifier of the key, as the authority gave it.")] = None
+    key_id: Annotated[str | None, about("Key ID issued by the certificate authority.")] = None
     secret_name: Annotated[
         str | None,
-        about("Secret in kube-system whose entry `secret` is the key, in base64url as the authority gave it."),
+        about("Secret in kube-system whose `secret` entry is the base64url key issued by the certificate authority."),
     ] = None
 
 
 class AcmeSettings(ApiStruct, frozen=True, kw_only=True):
-    """AcmeSettings names the ACME (RFC 8555) authority that issues certificates after an HTTP challenge on port 80."""
+    """AcmeSettings configures the ACME (RFC 8555) CA that issues certificates after an HTTP challenge on port 80."""
 
     directory: Annotated[
         str | None,
-        about("URL of the authority, such as https://acme-v02.api.letsencrypt.org/directory. None: no ACME."),
+        about("ACME directory URL, such as https://acme-v02.api.letsencrypt.org/directory. If unset, ACME is off."),
     ] = None
-    email: Annotated[str | None, about("Address for messages of the authority.")] = None
-    ca_bundle: Annotated[str | None, about("PEM certificates to trust for the directory; the system's unless set.")] = (
-        None
-    )
+    email: Annotated[str | None, about("Email address for notices from the certificate authority.")] = None
+    ca_bundle: Annotated[
+        str | None, about("PEM CA bundle used to verify the ACME server. Defaults to the system's.")
+    ] = None
     external_account_binding: Annotated[
-        ExternalAccountBinding | None, about("The customer's account, if the authority asks for one.")
+        ExternalAccountBinding | None, about("Your account, if the certificate authority requires one.")
     ] = None
 
 
 class IngressSettings(ApiStruct, frozen=True, kw_only=True):
     """IngressSettings describes how Ingresses are served. Each selected node runs a proxy on its own addresses."""
 
-    enabled: Annotated[bool | None, about("Whether Ingresses are served; not unless set.")] = None
-    node_selector: Annotated[dict[str, str], about("Labels of the nodes that serve; every node unless set.")] = {}
-    http_port: Annotated[Int32 | None, about("Port for HTTP on each of these nodes, default 80.")] = None
-    https_port: Annotated[Int32 | None, about("Port for HTTPS, default 443.")] = None
+    enabled: Annotated[bool | None, about("Whether Ingresses are served. Defaults to false.")] = None
+    node_selector: Annotated[dict[str, str], about("Labels of the nodes that run a proxy. Defaults to all nodes.")] = {}
+    http_port: Annotated[Int32 | None, about("HTTP port on each of these nodes. Defaults to 80.")] = None
+    https_port: Annotated[Int32 | None, about("HTTPS port on each of these nodes. Defaults to 443.")] = None
     external_names: Annotated[
         tuple[str, ...],
         about(
-            "Names outside the cluster that Services of type ExternalName may lead Ingresses to, such as"
-            " api.example.com or *.example.com; none unless set."
+            "External host names that Ingresses may reach through ExternalName Services, such as api.example.com or "
+            "*.example.com. Defaults to none."
         ),
     ] = ()
-    acme: Annotated[AcmeSettings, about("Certificates from an authority that speaks ACME.")] = AcmeSettings()
+    acme: Annotated[AcmeSettings, about("Automatic certificates from an ACME certificate authority.")] = AcmeSettings()
 
 
 def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path: str) -> None:
@@ -64,22 +64,22 @@ def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path:
         if port is not None and not 0 < port < 65536:
             errors.invalid(f"{path}.{field}", port, "must be between 1 and 65535, inclusive")
     if settings.http_port is not None and settings.http_port == settings.https_port:
-        errors.invalid(f"{path}.httpsPort", settings.https_port, "must not be the port for HTTP")
+        errors.invalid(f"{path}.httpsPort", settings.https_port, "must differ from the HTTP port")
     for index, name in enumerate(settings.external_names):
         check_host(errors, name, f"{path}.externalNames[{index}]")
     acme = settings.acme
     if acme.directory:
         url = urlsplit(acme.directory)
         if url.scheme != "https" or not url.hostname:
-            errors.invalid(f"{path}.acme.directory", acme.directory, "must be a URL that begins with https://")
+            errors.invalid(f"{path}.acme.directory", acme.directory, "must be a URL that starts with https://")
     if acme.ca_bundle and "-----BEGIN CERTIFICATE-----" not in acme.ca_bundle:
-        errors.invalid(f"{path}.acme.caBundle", "...", "must hold certificates in PEM")
+        errors.invalid(f"{path}.acme.caBundle", "...", "must contain certificates in PEM format")
     if acme.email and "@" not in acme.email:
-        errors.invalid(f"{path}.acme.email", acme.email, "must be an address such as admin@example.com")
+        errors.invalid(f"{path}.acme.email", acme.email, "must be an email address such as admin@example.com")
     if (binding := acme.external_account_binding) is not None:
         binding_path = f"{path}.acme.externalAccountBinding"
         if not binding.key_id:
-            errors.required(f"{binding_path}.keyId", "the identifier that the authority gave with the key")
+            errors.required(f"{binding_path}.keyId", "the key ID issued by the certificate authority")
         if not binding.secret_name:
             errors.required(f"{binding_path}.secretName", "the Secret in kube-system that holds the key")
 

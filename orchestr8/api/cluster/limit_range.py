@@ -1,4 +1,4 @@
-"""Define LimitRange: what single pods, containers and claims may ask for, and what they get when they ask for nothing.
+"""LimitRange: bounds and defaults for the resources of individual pods, containers and claims.
 
 Source: the Kubernetes API reference, "LimitRange".
 """
@@ -22,20 +22,20 @@ CONTAINER, POD, CLAIM = "Container", "Pod", "PersistentVolumeClaim"
 class LimitRangeItem(ApiStruct, frozen=True, kw_only=True):
     """A LimitRangeItem sets limits and defaults by resource for all pods, containers or claims."""
 
-    type: Annotated[str, about("What the limits apply to: Pod, Container or PersistentVolumeClaim.")] = always("")
-    default: Annotated[dict[str, Quantity], about("The limit of containers that set none.")] = {}
-    default_request: Annotated[dict[str, Quantity], about("The request of containers that make none.")] = {}
-    max: Annotated[dict[str, Quantity], about("The most that one may ask for.")] = {}
+    type: Annotated[str, about("Type of object to limit: Pod, Container or PersistentVolumeClaim.")] = always("")
+    default: Annotated[dict[str, Quantity], about("Default limits for containers that set none.")] = {}
+    default_request: Annotated[dict[str, Quantity], about("Default requests for containers that set none.")] = {}
+    max: Annotated[dict[str, Quantity], about("Maximum amount of each resource.")] = {}
     max_limit_request_ratio: Annotated[
-        dict[str, Quantity], about("How many times its request a limit may be at most.")
+        dict[str, Quantity], about("Maximum ratio of limit to request for each resource.")
     ] = {}
-    min: Annotated[dict[str, Quantity], about("The least that one must ask for.")] = {}
+    min: Annotated[dict[str, Quantity], about("Minimum amount of each resource.")] = {}
 
 
 class LimitRangeSpec(ApiStruct, frozen=True, kw_only=True):
     """LimitRangeSpec lists the limits and defaults that a LimitRange sets."""
 
-    limits: Annotated[tuple[LimitRangeItem, ...], about("Bounds, one entry for each sort of thing.")] = always(())
+    limits: Annotated[tuple[LimitRangeItem, ...], about("Limits and defaults, one entry per type.")] = always(())
 
 
 class LimitRange(Object, frozen=True, kw_only=True):
@@ -43,7 +43,7 @@ class LimitRange(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("LimitRange")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[LimitRangeSpec, about("Desired state.")] = empty(LimitRangeSpec)
 
 
@@ -52,7 +52,7 @@ def default_limit_range(limit_range: LimitRange) -> LimitRange:
 
 
 def _default_item(item: LimitRangeItem) -> LimitRangeItem:
-    """Complete a container's defaults: its limit is the maximum, its request is the limit, or else the minimum."""
+    """Apply container defaults: the limit defaults to the maximum, and the request to the limit or the minimum."""
     if item.type != CONTAINER:
         return item
     limits = item.max | item.default
@@ -60,16 +60,16 @@ def _default_item(item: LimitRangeItem) -> LimitRangeItem:
 
 
 def check_limit_range(errors: FieldErrors, limit_range: LimitRange) -> None:
-    taken: set[str] = set()
+    seen: set[str] = set()
     for index, item in enumerate(limit_range.spec.limits):
         path = f"spec.limits[{index}]"
         if not item.type:
             errors.required(f"{path}.type")
-        elif item.type in taken:
+        elif item.type in seen:
             errors.duplicate(f"{path}.type", item.type)
         elif item.type not in (CLAIM, CONTAINER, POD) and ("/" not in item.type or syntax.qualified_name(item.type)):
             errors.not_supported(f"{path}.type", item.type, (CLAIM, CONTAINER, POD))
-        taken.add(item.type)
+        seen.add(item.type)
         _check_item(errors, item, path)
 
 
@@ -77,7 +77,7 @@ def _check_item(errors: FieldErrors, item: LimitRangeItem, path: str) -> None:
     in_order = {"min": item.min, "defaultRequest": item.default_request, "default": item.default, "max": item.max}
     before = len(errors.causes)
     for field, amounts in (*in_order.items(), ("maxLimitRequestRatio", item.max_limit_request_ratio)):
-        check_quantities(errors, amounts, f"{path}.{field}", signed=True)  # a pod that gets one is refused
+        check_quantities(errors, amounts, f"{path}.{field}", signed=True)  # pods reject negative values
     if item.type == POD:
         for field in ("default", "defaultRequest"):
             if in_order[field]:

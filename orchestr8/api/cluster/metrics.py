@@ -1,6 +1,6 @@
-"""Define NodeMetrics and PodMetrics: what nodes and containers use at the moment. They are never stored.
+"""NodeMetrics and PodMetrics: the current resource usage of nodes and containers. They are never stored.
 
-Source: the API metrics.k8s.io/v1beta1, which ``kubectl top`` reads.
+Source: the metrics.k8s.io/v1beta1 API, which ``kubectl top`` reads.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class ContainerMetrics(ApiStruct, frozen=True, kw_only=True):
     """ContainerMetrics reports the resource usage of one container."""
 
     name: Annotated[str, about("Name of the container.")] = always("")
-    usage: Annotated[dict[str, Quantity], about("Amount of cpu and memory (working set) in use.")] = always({})
+    usage: Annotated[dict[str, Quantity], about("CPU and memory (working set) usage.")] = always({})
 
 
 class NodeMetrics(Object, frozen=True, kw_only=True):
@@ -30,9 +30,9 @@ class NodeMetrics(Object, frozen=True, kw_only=True):
     api_version: str = always(f"{GROUP}/{VERSION}")
     kind: str = always("NodeMetrics")
     metadata: Annotated[ObjectMeta, about("Name and labels of the node.")] = empty(ObjectMeta)
-    timestamp: Annotated[Time | None, about("End of the time over which it was measured.")] = None
-    window: Annotated[str, about("How long that time was.")] = always("0s")
-    usage: Annotated[dict[str, Quantity], about("Amount of cpu and memory (working set) in use.")] = always({})
+    timestamp: Annotated[Time | None, about("End of the measurement window.")] = None
+    window: Annotated[str, about("Length of the measurement window.")] = always("0s")
+    usage: Annotated[dict[str, Quantity], about("CPU and memory (working set) usage.")] = always({})
 
 
 class PodMetrics(Object, frozen=True, kw_only=True):
@@ -41,16 +41,16 @@ class PodMetrics(Object, frozen=True, kw_only=True):
     api_version: str = always(f"{GROUP}/{VERSION}")
     kind: str = always("PodMetrics")
     metadata: Annotated[ObjectMeta, about("Name, namespace and labels of the pod.")] = empty(ObjectMeta)
-    timestamp: Annotated[Time | None, about("End of the time over which it was measured.")] = None
-    window: Annotated[str, about("How long that time was.")] = always("0s")
-    containers: Annotated[tuple[ContainerMetrics, ...], about("Each container that runs.")] = always(())
+    timestamp: Annotated[Time | None, about("End of the measurement window.")] = None
+    window: Annotated[str, about("Length of the measurement window.")] = always("0s")
+    containers: Annotated[tuple[ContainerMetrics, ...], about("Usage of each running container.")] = always(())
 
 
 _USAGE = (
     NAME,
-    Column("CPU", "CPU in use."),
-    Column("Memory", "Memory in use (working set)."),
-    Column("Window", "How long that was measured."),
+    Column("CPU", "CPU usage."),
+    Column("Memory", "Memory usage (working set)."),
+    Column("Window", "Length of the measurement window."),
 )
 
 

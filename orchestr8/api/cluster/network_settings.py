@@ -1,8 +1,8 @@
-"""Define the section ``network`` of ClusterSettings: the network between nodes.
+"""The ``network`` section of ClusterSettings: the overlay network between nodes.
 
-``spec.network`` is the operator's; ``status.network`` has one writer, the overlay controller of the masters, which
-decides from it and from what all nodes say of themselves (``NodeOverlay`` in a Node's status). Nodes do what the status
-says, so that all of them do the same and none falls back on its own.
+The operator writes ``spec.network``. Only the masters' overlay controller writes ``status.network``, based on the spec
+and on what all nodes report (``NodeOverlay`` in a Node's status). Nodes follow the status, so they all use the same
+mode and none falls back on its own.
 """
 
 from __future__ import annotations
@@ -21,48 +21,46 @@ DEFAULT_VXLAN_PORT = 4789
 WIREGUARD = "wireguard"
 VXLAN = "vxlan"
 ROUTES = "routes"
-DIRECT = "direct"  # a route to nodes on the same segment, VXLAN to all others
-HOST_FITS_PODS = "HostFitsPods"  # condition of a node: nothing of its host keeps pods from working
+DIRECT = "direct"  # direct routes to nodes on the same segment, VXLAN to all others
+HOST_FITS_PODS = "HostFitsPods"  # node condition: nothing on the host prevents pods from working
 
 
 class NetworkSettings(ApiStruct, frozen=True, kw_only=True):
-    """NetworkSettings describes how pods on different nodes connect. An unset field has the default it names."""
+    """NetworkSettings configures how pods on different nodes connect. Unset fields use the documented defaults."""
 
     overlay: Annotated[
         str | None,
         about(
-            "auto (default): WireGuard where every node's kernel has it, else routes on one segment and VXLAN across "
-            "segments; or wireguard, vxlan, routes."
+            "auto, wireguard, vxlan or routes. The default, auto, uses WireGuard if every node's kernel supports "
+            "it, and otherwise routes within a segment and VXLAN between segments."
         ),
     ] = None
     encrypt: Annotated[
         str | None,
         about(
-            "preferred (default): encrypted where it can be, and said plainly where not; required: a node that cannot "
-            "encrypt runs no pods; none: not encrypted."
+            "preferred (default): encrypt if possible, and report it if not. required: a node that cannot encrypt "
+            "runs no pods. none: do not encrypt."
         ),
     ] = None
-    mtu: Annotated[Int32 | None, about("Largest packet of a pod, in bytes; default: what the nodes' links leave.")] = (
-        None
-    )
+    mtu: Annotated[Int32 | None, about("MTU of pods in bytes. By default it is derived from the nodes' links.")] = None
     wireguard_port: Annotated[
-        Int32 | None, about("UDP port of WireGuard, default 51820; the next one is used too while keys are rotated.")
+        Int32 | None, about("UDP port for WireGuard. Defaults to 51820. Key rotation also uses the next port.")
     ] = None
-    vxlan_port: Annotated[Int32 | None, about("UDP port of VXLAN, default 4789.")] = None
+    vxlan_port: Annotated[Int32 | None, about("UDP port for VXLAN. Defaults to 4789.")] = None
     key_generation: Annotated[
-        Int32 | None, about("Raised by one, every node makes new WireGuard keys: orchestr8 network rotate-keys.")
+        Int32 | None, about("Increment to make every node generate new WireGuard keys: orchestr8 network rotate-keys.")
     ] = None
     pod_cidr_v6: Annotated[
-        str | None, about("IPv6 range for pods, a /64 of it for each node, such as fd00:70::/48. None: IPv4 only.")
+        str | None, about("IPv6 CIDR for pods, such as fd00:70::/48; each node gets a /64. Unset means IPv4 only.")
     ] = None
     service_cidr_v6: Annotated[
-        str | None, about("IPv6 range for Services, such as fd00:96::/112. None: IPv4 only.")
+        str | None, about("IPv6 CIDR for Services, such as fd00:96::/112. Unset means IPv4 only.")
     ] = None
     external_ip_ranges: Annotated[
         tuple[str, ...],
         about(
-            "Networks out of which spec.externalIPs of Services may be, such as 192.0.2.0/28; "
-            "default any, hardened none."
+            "CIDRs that Services may use in spec.externalIPs, such as 192.0.2.0/28. By default any address is "
+            "allowed, or none with hardened defaults."
         ),
     ] = ()
 
@@ -71,35 +69,37 @@ class NetworkStatus(ApiStruct, frozen=True, kw_only=True):
     """NetworkStatus describes the network that the masters chose. Only the overlay controller writes it."""
 
     mode: Annotated[
-        str | None, about("wireguard, vxlan, routes, or direct: routes on one segment and VXLAN across segments.")
+        str | None, about("wireguard, vxlan, routes, or direct (routes within a segment and VXLAN between segments).")
     ] = None
-    encrypted: Annotated[bool | None, about("Whether packets between pods of different nodes are encrypted.")] = None
-    reason: Annotated[str | None, about("Why, in one word for programs.")] = None
-    message: Annotated[str | None, about("Why, for people, and what to do.")] = None
+    encrypted: Annotated[bool | None, about("Whether traffic between pods on different nodes is encrypted.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason for the chosen mode.")] = None
+    message: Annotated[str | None, about("Human-readable explanation, with any suggested action.")] = None
 
 
 class WireGuardKey(ApiStruct, frozen=True, kw_only=True):
     """A WireGuardKey is a node's public key of one generation. The private key never leaves the node."""
 
-    generation: Annotated[Int32, about("Which settings.network.keyGeneration it was made for.", zero_matters=True)] = 0
-    public_key: Annotated[str, about("Curve25519, base64.")] = ""
-    port: Annotated[Int32, about("UDP port it is reached at.")] = 0
+    generation: Annotated[
+        Int32, about("The network.keyGeneration that the key was created for.", zero_matters=True)
+    ] = 0
+    public_key: Annotated[str, about("Curve25519 public key, base64-encoded.")] = ""
+    port: Annotated[Int32, about("UDP port that uses this key.")] = 0
 
 
 class NodeOverlay(ApiStruct, frozen=True, kw_only=True):
-    """NodeOverlay is what a node reports of its part in the network between nodes."""
+    """NodeOverlay is a node's report on its state in the overlay network."""
 
     wireguard: Annotated[bool | None, about("Whether the node can use WireGuard.", zero_matters=True)] = None
-    problem: Annotated[str | None, about("Why not, in the tools' own words.")] = None
-    keys: Annotated[tuple[WireGuardKey, ...], about("Public keys in use, the newest last.")] = ()
+    problem: Annotated[str | None, about("Why WireGuard is unavailable, as reported by the tools.")] = None
+    keys: Annotated[tuple[WireGuardKey, ...], about("Public keys in use, newest last.")] = ()
     settled_generation: Annotated[
-        Int32 | None, about("All its traffic uses keys of this generation or newer.", zero_matters=True)
+        Int32 | None, about("All of the node's traffic uses keys of this generation or newer.", zero_matters=True)
     ] = None
-    mode: Annotated[str | None, about("What the node runs at the moment.")] = None
-    mtu: Annotated[Int32 | None, about("Largest packet of a new pod on this node, in bytes.")] = None
+    mode: Annotated[str | None, about("Overlay mode that the node is currently using.")] = None
+    mtu: Annotated[Int32 | None, about("MTU of new pods on this node, in bytes.")] = None
 
 
-MTU_MIN = 1280  # IPv6 needs it of every link (RFC 8200)
+MTU_MIN = 1280  # the minimum link MTU of IPv6 (RFC 8200)
 MTU_MAX = 65_535
 _NODE_PREFIX_V6 = 64
 _SERVICE_PREFIX_V6_MIN = 108  # as in Kubernetes: at most a million addresses
@@ -118,48 +118,55 @@ def check_network(errors: FieldErrors, network: NetworkSettings, path: str) -> N
         if port is not None and (problem := syntax.port(port)):
             errors.invalid(f"{path}.{name}", port, problem)
     if network.wireguard_port == 65_535:
-        errors.invalid(f"{path}.wireguardPort", 65_535, "must leave the next port for the rotation of keys")
+        errors.invalid(
+            f"{path}.wireguardPort", 65_535, "must be less than 65535, because key rotation also uses the next port"
+        )
     errors.at_least(f"{path}.keyGeneration", network.key_generation, 0)
-    _check_range(errors, f"{path}.podCIDRv6", network.pod_cidr_v6, 8, _NODE_PREFIX_V6, "each node needs a /64 of it")
+    _check_range(
+        errors, f"{path}.podCIDRv6", network.pod_cidr_v6, 8, _NODE_PREFIX_V6, "each node needs a /64 from this range"
+    )
     _check_range(
         errors,
         f"{path}.serviceCIDRv6",
         network.service_cidr_v6,
         _SERVICE_PREFIX_V6_MIN,
         126,
-        "as Kubernetes has it",
+        "as in Kubernetes",
     )
     for index, text in enumerate(network.external_ip_ranges):
         if problem := syntax.network(text):
             errors.invalid(f"{path}.externalIPRanges[{index}]", text, problem)
-    pods, services = _range(network.pod_cidr_v6), _range(network.service_cidr_v6)
+    pods, services = _parse_range(network.pod_cidr_v6), _parse_range(network.service_cidr_v6)
     if pods is not None and services is not None and pods.overlaps(services):
         errors.invalid(f"{path}.serviceCIDRv6", network.service_cidr_v6, f"overlaps podCIDRv6 {pods}")
 
 
 def check_network_update(errors: FieldErrors, old: NetworkSettings, new: NetworkSettings, path: str) -> None:
-    """Check that pods and Services keep the addresses that they have."""
+    """Check that IPv6 ranges in use are unchanged and that the key generation does not decrease."""
     for name, before, after in (
         ("podCIDRv6", old.pod_cidr_v6, new.pod_cidr_v6),
         ("serviceCIDRv6", old.service_cidr_v6, new.service_cidr_v6),
     ):
         if before is not None and before != after:
-            errors.forbidden(f"{path}.{name}", f"{before} is in use and cannot be changed or taken back")
+            errors.forbidden(f"{path}.{name}", f"{before} is in use and cannot be changed or removed")
     if (old.key_generation or 0) > (new.key_generation or 0):
-        errors.forbidden(f"{path}.keyGeneration", f"it only grows: give {(old.key_generation or 0) + 1}")
+        errors.forbidden(
+            f"{path}.keyGeneration",
+            f"cannot be decreased: to rotate the keys, set it to {(old.key_generation or 0) + 1}",
+        )
 
 
 def _check_range(errors: FieldErrors, path: str, text: str | None, shortest: int, longest: int, why: str) -> None:
     if text is None:
         return
-    network = _range(text)
+    network = _parse_range(text)
     if network is None:
-        errors.invalid(path, text, "must be an IPv6 network with its prefix length (such as fd00:70::/48)")
+        errors.invalid(path, text, "must be an IPv6 CIDR (such as fd00:70::/48)")
     elif not shortest <= network.prefixlen <= longest:
         errors.invalid(path, text, f"prefix length must be from {shortest} to {longest}: {why}")
 
 
-def _range(text: str | None) -> ipaddress.IPv6Network | None:
+def _parse_range(text: str | None) -> ipaddress.IPv6Network | None:
     try:
         return ipaddress.IPv6Network(text) if text else None
     except ValueError:

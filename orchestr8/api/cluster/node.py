@@ -1,4 +1,4 @@
-"""Define Node and Lease. Source: the Kubernetes API reference, "Cluster Resources"."""
+"""Node and Lease. Source: the Kubernetes API reference, "Cluster Resources"."""
 
 from __future__ import annotations
 
@@ -25,27 +25,27 @@ class Taint(ApiStruct, frozen=True, kw_only=True):
 
     effect: Annotated[str, about("NoSchedule, PreferNoSchedule or NoExecute.")] = always("")
     key: Annotated[str, about("Key of the taint.")] = always("")
-    time_added: Annotated[Time | None, about("When it was added.")] = None
+    time_added: Annotated[Time | None, about("Time at which the taint was added.")] = None
     value: Annotated[str | None, about("Value of the taint.")] = None
 
 
 class NodeSpec(ApiStruct, frozen=True, kw_only=True):
     """NodeSpec describes what operators and controllers have set for a node."""
 
-    config_source: Annotated[dict[str, Any] | None, about("Not used any more.")] = None
-    external_id: Annotated[str | None, about("Not used any more.")] = None
-    pod_cidr: Annotated[str | None, about("Range of addresses for the node's pods; never changes.")] = None
+    config_source: Annotated[dict[str, Any] | None, about("No longer used.")] = None
+    external_id: Annotated[str | None, about("No longer used.")] = None
+    pod_cidr: Annotated[str | None, about("CIDR for the node's pods. Immutable once set.")] = None
     pod_cidrs: Annotated[
-        tuple[str, ...], about("Ranges of addresses for the node's pods.", list_type="set", strategy="merge")
+        tuple[str, ...], about("CIDRs for the node's pods, one per IP family.", list_type="set", strategy="merge")
     ] = ()
-    pod_preemption_policy: Annotated[dict[str, Any] | None, about("Which pods may be pushed away on this node.")] = None
-    provider_id: Annotated[str | None, about("Identity of the host at its provider.")] = None
+    pod_preemption_policy: Annotated[dict[str, Any] | None, about("Which pods may be preempted on this node.")] = None
+    provider_id: Annotated[str | None, about("ID of the host at its infrastructure provider.")] = None
     taints: Annotated[tuple[Taint, ...], about("Taints of the node.")] = ()
-    unschedulable: Annotated[bool | None, about("Whether new pods are kept off (cordon).")] = None
+    unschedulable: Annotated[bool | None, about("Whether the node is cordoned, which keeps new pods off it.")] = None
 
     @property
     def pod_ranges(self) -> tuple[str, ...]:
-        """Return the ranges of addresses for the node's pods, one of each family. Older nodes have only podCIDR."""
+        """Return the node's pod CIDRs, one per IP family. Older nodes only have podCIDR."""
         return self.pod_cidrs or tuple(filter(None, (self.pod_cidr,)))
 
 
@@ -53,7 +53,7 @@ class NodeAddress(ApiStruct, frozen=True, kw_only=True):
     """A NodeAddress is an address of a node."""
 
     type: Annotated[str, about("InternalIP, ExternalIP or Hostname.")] = always("")
-    address: Annotated[str, about("The address.")] = always("")
+    address: Annotated[str, about("IP address or host name.")] = always("")
 
 
 class NodeCondition(ApiStruct, frozen=True, kw_only=True):
@@ -61,10 +61,10 @@ class NodeCondition(ApiStruct, frozen=True, kw_only=True):
 
     type: Annotated[str, about("Type of the condition.")] = always("")
     status: Annotated[str, about("True, False or Unknown.")] = always("")
-    last_heartbeat_time: Annotated[Time | None, about("When it was reported last.")] = None
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_heartbeat_time: Annotated[Time | None, about("Time of the last report.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class DaemonEndpoint(ApiStruct, frozen=True, kw_only=True, rename={"port": "Port"}):
@@ -80,7 +80,7 @@ class NodeDaemonEndpoints(ApiStruct, frozen=True, kw_only=True):
 
 
 class ContainerImage(ApiStruct, frozen=True, kw_only=True):
-    """A ContainerImage is an image that is on a node."""
+    """A ContainerImage is an image stored on a node."""
 
     names: Annotated[tuple[str, ...], about("Names by which the image is known.")] = ()
     size_bytes: Annotated[Int64 | None, about("Size in bytes.")] = None
@@ -89,26 +89,26 @@ class ContainerImage(ApiStruct, frozen=True, kw_only=True):
 class NodeSwapStatus(ApiStruct, frozen=True, kw_only=True):
     """NodeSwapStatus describes the swap space of a node."""
 
-    capacity: Annotated[Int64 | None, about("What the node has.", zero_matters=True)] = None
+    capacity: Annotated[Int64 | None, about("Total swap space in bytes.", zero_matters=True)] = None
 
 
 class NodeSystemInfo(ApiStruct, frozen=True, kw_only=True):
     """NodeSystemInfo lists versions and identifiers of a node."""
 
-    architecture: Annotated[str, about("Processor architecture.")] = always("")
-    boot_id: Annotated[str, about("Changes with every boot.")] = always("")
+    architecture: Annotated[str, about("CPU architecture.")] = always("")
+    boot_id: Annotated[str, about("Boot ID, which changes on every boot.")] = always("")
     container_runtime_version: Annotated[str, about("Container runtime and its version.")] = always("")
     kernel_version: Annotated[str, about("Version of the kernel.")] = always("")
-    kube_proxy_version: Annotated[str, about("Not used any more.")] = always("")
+    kube_proxy_version: Annotated[str, about("No longer used.")] = always("")
     kubelet_version: Annotated[str, about("Version of the node's agent.")] = always("")
-    machine_id: Annotated[str, about("Identity of the host.")] = always("")
+    machine_id: Annotated[str, about("Machine ID of the host.")] = always("")
     operating_system: Annotated[str, about("Operating system.")] = always("")
-    os_image: Annotated[str, about("Name of the distribution.")] = always("")
+    os_image: Annotated[str, about("Name of the Linux distribution.")] = always("")
     running_in_user_namespace: Annotated[
         bool | None, about("Whether the node's agent runs in a user namespace.", zero_matters=True)
     ] = None
     swap: Annotated[NodeSwapStatus | None, about("Swap space.")] = None
-    system_uuid: Annotated[str, about("Identity of the hardware.")] = always("")
+    system_uuid: Annotated[str, about("Hardware UUID of the host.")] = always("")
 
 
 class NodeFeatures(ApiStruct, frozen=True, kw_only=True):
@@ -123,22 +123,22 @@ class NodeStatus(ApiStruct, frozen=True, kw_only=True):
     """NodeStatus describes the observed state of a node."""
 
     addresses: Annotated[tuple[NodeAddress, ...], about("Addresses of the node.", merge_key="type")] = ()
-    allocatable: Annotated[dict[str, Quantity], about("What pods may use of the capacity.")] = {}
-    capacity: Annotated[dict[str, Quantity], about("What the node has.")] = {}
-    conditions: Annotated[
-        tuple[NodeCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
-    ] = ()
-    config: Annotated[dict[str, Any] | None, about("Not used any more.")] = None
+    allocatable: Annotated[dict[str, Quantity], about("Resources available to pods.")] = {}
+    capacity: Annotated[dict[str, Quantity], about("Total resources of the node.")] = {}
+    conditions: Annotated[tuple[NodeCondition, ...], about("Current conditions, one per type.", merge_key="type")] = ()
+    config: Annotated[dict[str, Any] | None, about("No longer used.")] = None
     daemon_endpoints: Annotated[NodeDaemonEndpoints | None, about("Ports of daemons on the node.")] = None
-    declared_features: Annotated[tuple[str, ...], about("Features the node says it has.")] = ()
-    devices: Annotated[dict[str, tuple[str, ...]], about("The node's own devices, by their extended resource.")] = {}
-    features: Annotated[NodeFeatures | None, about("What the runtime can do.")] = None
-    images: Annotated[tuple[ContainerImage, ...], about("Images on the node.")] = ()
-    newest_images: Annotated[tuple[NewestImage, ...], about("What registries have now, if nodes are to ask.")] = ()
-    node_info: Annotated[NodeSystemInfo | None, about("Versions and identities.")] = None
-    overlay: Annotated[NodeOverlay | None, about("The node's part in the network between nodes.")] = None
+    declared_features: Annotated[tuple[str, ...], about("Features that the node declares support for.")] = ()
+    devices: Annotated[dict[str, tuple[str, ...]], about("Devices of the node, by extended resource name.")] = {}
+    features: Annotated[NodeFeatures | None, about("Features of the container runtime.")] = None
+    images: Annotated[tuple[ContainerImage, ...], about("Images stored on the node.")] = ()
+    newest_images: Annotated[
+        tuple[NewestImage, ...], about("Latest images in the registries, if checkForNewer is on.")
+    ] = ()
+    node_info: Annotated[NodeSystemInfo | None, about("Versions and identifiers of the node.")] = None
+    overlay: Annotated[NodeOverlay | None, about("State of the node in the overlay network.")] = None
     phase: Annotated[str | None, about("Phase of the node.")] = None
-    runtime_handlers: Annotated[tuple[dict[str, Any], ...], about("Runtimes there are.")] = ()
+    runtime_handlers: Annotated[tuple[dict[str, Any], ...], about("Available runtime handlers.")] = ()
     volumes_attached: Annotated[tuple[dict[str, Any], ...], about("Volumes attached to the node.")] = ()
     volumes_in_use: Annotated[tuple[str, ...], about("Volumes in use on the node.")] = ()
 
@@ -148,9 +148,9 @@ class Node(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("Node")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[NodeSpec, about("Desired state.")] = empty(NodeSpec)
-    status: Annotated[NodeStatus, about("Observed state; set by the system, not by users.")] = empty(NodeStatus)
+    status: Annotated[NodeStatus, about("Observed state. Set by the system, not by users.")] = empty(NodeStatus)
 
     @property
     def is_ready(self) -> bool:
@@ -158,7 +158,7 @@ class Node(Object, frozen=True, kw_only=True):
 
     @property
     def internal_addresses(self) -> list[str]:
-        """Return the addresses at which the other nodes reach this one."""
+        """Return the addresses at which other nodes reach this node."""
         return [address.address for address in self.status.addresses if address.type == "InternalIP"]
 
 
@@ -168,20 +168,22 @@ class LeaseSpec(ApiStruct, frozen=True, kw_only=True):
     acquire_time: Annotated[MicroTime | None, about("When the holder acquired the lease.")] = None
     holder_identity: Annotated[str | None, about("Identity of the holder.", zero_matters=True)] = None
     lease_duration_seconds: Annotated[
-        Int32 | None, about("For how many seconds a renewal lasts.", zero_matters=True)
+        Int32 | None, about("Seconds for which the lease is valid after a renewal.", zero_matters=True)
     ] = None
-    lease_transitions: Annotated[Int32 | None, about("How often the holder changed.", zero_matters=True)] = None
+    lease_transitions: Annotated[
+        Int32 | None, about("Number of times that the holder has changed.", zero_matters=True)
+    ] = None
     preferred_holder: Annotated[str | None, about("Identity of the preferred holder.", zero_matters=True)] = None
-    renew_time: Annotated[MicroTime | None, about("When the lease was renewed last.")] = None
-    strategy: Annotated[str | None, about("How the holder is chosen.", zero_matters=True)] = None
+    renew_time: Annotated[MicroTime | None, about("Time of the last renewal.")] = None
+    strategy: Annotated[str | None, about("Strategy for choosing the holder.", zero_matters=True)] = None
 
 
 class Lease(Object, frozen=True, kw_only=True):
-    """A Lease is a claim that its holder has to renew regularly to keep."""
+    """A Lease is a lock that expires unless its holder renews it regularly."""
 
     api_version: str = always("coordination.k8s.io/v1")
     kind: str = always("Lease")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[LeaseSpec, about("Desired state.")] = empty(LeaseSpec)
 
 
@@ -211,7 +213,7 @@ def check_node(errors: FieldErrors, node: Node) -> None:
 
 
 def check_node_update(errors: FieldErrors, old: Node, new: Node) -> None:
-    """Check that a node keeps its range of pod addresses, which running pods use."""
+    """Check that the pod CIDR, which running pods use, and the provider ID do not change once set."""
     if old.spec.pod_cidr and old.spec.pod_cidr != new.spec.pod_cidr:
         errors.forbidden("spec.podCIDR", 'node updates may not change podCIDR except from "" to valid')
     if old.spec.provider_id and old.spec.provider_id != new.spec.provider_id:
@@ -271,14 +273,14 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_node_update,
         columns=(
             NAME,
-            Column("Status", "Whether the node works and takes new pods."),
+            Column("Status", "Whether the node is ready and accepts new pods."),
             Column("Roles", "Roles of the node, from its labels."),
             AGE,
             Column("Version", "Version of the agent on the node."),
-            Column("Internal-IP", "Address inside the cluster.", priority=1),
-            Column("External-IP", "Address outside the cluster.", priority=1),
+            Column("Internal-IP", "IP address inside the cluster.", priority=1),
+            Column("External-IP", "IP address outside the cluster.", priority=1),
             Column("OS-Image", "Operating system.", priority=1),
-            Column("Kernel-Version", "Kernel.", priority=1),
+            Column("Kernel-Version", "Version of the kernel.", priority=1),
             Column("Container-Runtime", "Container runtime and its version.", priority=1),
         ),
         row=_node_row,
@@ -287,7 +289,7 @@ KINDS: tuple[Kind, ...] = (
         cls=Lease,
         level=0,
         validate=check_lease,
-        columns=(NAME, Column("Holder", "Who holds the lease."), AGE),
+        columns=(NAME, Column("Holder", "Current holder of the lease."), AGE),
         row=_lease_row,
     ),
 )

@@ -1,8 +1,9 @@
-"""Define the section ``nodes`` of ClusterSettings: how a node keeps itself healthy.
+"""The ``nodes`` section of ClusterSettings: eviction, reserved resources, log rotation and graceful shutdown.
 
-Fields and defaults are those of Kubernetes' KubeletConfiguration, so that its documentation holds: "Node-pressure
-Eviction", "Reserve Compute Resources", "Logging Architecture", "Node Shutdowns". What differs: the reserve grows with
-the host, pods that a shutdown stopped come back with the same uids, and hostPath volumes can be kept to some folders.
+Fields and defaults follow Kubernetes' KubeletConfiguration, so its documentation applies: "Node-pressure Eviction",
+"Reserve Compute Resources", "Logging Architecture" and "Node Shutdowns". There are three differences: the reserve
+scales with the host, pods stopped by a shutdown restart with the same UIDs, and hostPath volumes can be restricted to
+certain directories.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ DEFAULT_EVICTION_HARD = {
     "imagefs.inodesFree": "5%",
     "pid.available": "1000",
 }
-# A percentage of a large disk is more than anybody needs to keep free: the defaults ask for no more than this.
+# Caps for the default thresholds, because a percentage of a large disk is far more than needs to stay free.
 DEFAULT_AT_MOST_BYTES = {"nodefs.available": 10 * 1024**3, "imagefs.available": 15 * 1024**3}
 SIGNALS = tuple(DEFAULT_EVICTION_HARD)
 NO_PIDS_LIMIT = -1
@@ -30,75 +31,80 @@ RESERVABLE = ("cpu", "memory", "ephemeral-storage")
 
 
 class ShutdownGracePeriodByPodPriority(ApiStruct, frozen=True, kw_only=True):
-    """ShutdownGracePeriodByPodPriority sets how long pods of some priorities have when their host shuts down."""
+    """ShutdownGracePeriodByPodPriority sets the grace period for a range of pod priorities during host shutdown."""
 
-    priority: Annotated[Int32, about("Pods of this priority and above, up to the next entry.", zero_matters=True)] = 0
-    shutdown_grace_period_seconds: Annotated[int, about("Seconds that they have.", zero_matters=True)] = 0
+    priority: Annotated[
+        Int32, about("Lowest priority of the range, which ends at the next entry.", zero_matters=True)
+    ] = 0
+    shutdown_grace_period_seconds: Annotated[
+        int, about("Grace period of these pods in seconds.", zero_matters=True)
+    ] = 0
 
 
 class NodeSettings(ApiStruct, frozen=True, kw_only=True):
-    """NodeSettings sets thresholds, reserves and limits of every node. An unset field has the default that it names."""
+    """NodeSettings sets the thresholds, reserves and limits of every node. Unset fields use the documented defaults."""
 
     eviction_hard: Annotated[
         dict[str, str],
         about(
-            "Signal to the amount (or percentage) below which pods are ended at once; only what is named here differs "
-            "from memory.available 100Mi, nodefs.available 10% (at most 10Gi), imagefs.available 15% (at most 15Gi), "
-            "inodesFree 5%, pid.available 1000. An amount of 0 switches a signal off."
+            "Amount or percentage, by signal, below which pods are evicted immediately. Omitted signals keep their "
+            "defaults: memory.available 100Mi, nodefs.available 10% (at most 10Gi), imagefs.available 15% (at most "
+            "15Gi), inodesFree 5%, pid.available 1000. An amount of 0 disables a signal."
         ),
     ] = {}
     eviction_soft: Annotated[
-        dict[str, str], about("Signal to the amount below which pods are ended after a grace period.")
+        dict[str, str], about("Amount, by signal, below which pods are evicted after a grace period.")
     ] = {}
     eviction_soft_grace_period: Annotated[
-        dict[str, str], about("Signal to how long its soft threshold must have been met, such as 1m30s.")
+        dict[str, str], about("How long a soft threshold must be crossed before eviction, by signal, such as 1m30s.")
     ] = {}
     eviction_minimum_reclaim: Annotated[
-        dict[str, str], about("Signal to how much above its threshold must be free before it counts as mended.")
+        dict[str, str], about("Amount above the threshold that must be free before eviction stops, by signal.")
     ] = {}
     eviction_max_pod_grace_period: Annotated[
-        int | None, about("Seconds that a pod ended by a soft threshold has at most; default 30.", zero_matters=True)
+        int | None, about("Maximum grace period in seconds for a soft eviction. Defaults to 30.", zero_matters=True)
     ] = None
     eviction_pressure_transition_period: Annotated[
-        str | None, about("How long a pressure condition stays after the pressure; default 5m, of a disk 30s.")
+        str | None, about("How long a pressure condition outlasts the pressure. Defaults to 5m, or 30s for disks.")
     ] = None
     system_reserved: Annotated[
         dict[str, str],
         about(
-            "Amount of cpu, memory, ephemeral-storage kept from pods; default by size: a twentieth of the memory "
-            "(128Mi to 2Gi), 100m of CPU and 10m for each further core, a twentieth of the storage (at most 10Gi)."
+            "Amount of cpu, memory and ephemeral-storage reserved for the system. The defaults scale with the host: "
+            "5% of memory (128Mi to 2Gi), 100m of CPU plus 10m per additional core, and 5% of storage (at most "
+            "10Gi)."
         ),
     ] = {}
     pod_pids_limit: Annotated[
         int | None,
-        about("Processes that a container may have at most; default -1 (no limit), hardened 4096."),
+        about("Maximum number of processes per container. Defaults to -1 (no limit), or 4096 if hardened."),
     ] = None
     container_log_max_size: Annotated[
-        str | None, about("Size at which a container's log file is put aside; default 10Mi.")
+        str | None, about("Size at which a container's log file is rotated. Defaults to 10Mi.")
     ] = None
     container_log_max_files: Annotated[
-        Int32 | None, about("Log files kept per container, the one in use included; default 10.")
+        Int32 | None, about("Log files kept per container, including the current file. Defaults to 10.")
     ] = None
     shutdown_grace_period: Annotated[
-        str | None, about("How long a host that shuts down waits for its pods at most; default 30s; 0s: not at all.")
+        str | None, about("Maximum time that a host shutdown waits for pods. Defaults to 30s; 0s does not wait.")
     ] = None
     shutdown_grace_period_critical_pods: Annotated[
-        str | None, about("The part of it that is kept for critical pods, which are stopped last; default 10s.")
+        str | None, about("Part of the shutdown period reserved for critical pods, which stop last. Defaults to 10s.")
     ] = None
     shutdown_grace_period_by_pod_priority: Annotated[
         tuple[ShutdownGracePeriodByPodPriority, ...],
-        about("In place of the two above: classes of priorities, stopped one after the other, the lowest first."),
+        about("Grace periods by pod priority, lowest stopped first. Replaces the other two shutdown settings."),
     ] = ()
     host_path_prefixes: Annotated[
         tuple[str, ...],
         about(
-            "Folders of the nodes that hostPath volumes of pods may be in, for everybody, such as /srv/shared; "
-            "default: none is named, and the namespace's level of pod security alone decides."
+            "Directories that hostPath volumes are restricted to for all users, such as /srv/shared. If empty (the "
+            "default), only the namespace's pod security level applies."
         ),
     ] = ()
 
 
-_LOG_BYTES_MIN = 4096  # of one file; conmon writes an entry of up to 8 KiB at once
+_LOG_BYTES_MIN = 4096  # per file; conmon writes entries of up to 8 KiB at once
 
 
 def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> None:
@@ -122,7 +128,7 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
         if name not in RESERVABLE:
             errors.not_supported(f"{path}.systemReserved", name, RESERVABLE)
         elif not quantity.is_valid(text) or quantity.parse(text) < 0:
-            errors.invalid(f"{path}.systemReserved[{name}]", text, "must be an amount such as 500m or 1Gi")
+            errors.invalid(f"{path}.systemReserved[{name}]", text, "must be a quantity such as 500m or 1Gi")
     for field, value in (
         ("evictionPressureTransitionPeriod", nodes.eviction_pressure_transition_period),
         ("shutdownGracePeriod", nodes.shutdown_grace_period),
@@ -148,7 +154,9 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
 def _check_shutdown(errors: FieldErrors, nodes: NodeSettings, path: str) -> None:
     classes = nodes.shutdown_grace_period_by_pod_priority
     if classes and (nodes.shutdown_grace_period or nodes.shutdown_grace_period_critical_pods):
-        errors.forbidden(f"{path}.shutdownGracePeriodByPodPriority", "set either it or shutdownGracePeriod, not both")
+        errors.forbidden(
+            f"{path}.shutdownGracePeriodByPodPriority", "set either this field or shutdownGracePeriod, not both"
+        )
     for index, each in enumerate(classes):
         field = f"{path}.shutdownGracePeriodByPodPriority[{index}]"
         errors.at_least(f"{field}.shutdownGracePeriodSeconds", each.shutdown_grace_period_seconds, 0)
@@ -165,7 +173,7 @@ def _check_signals(errors: FieldErrors, path: str, amounts: Mapping[str, str]) -
 def _check_amount(errors: FieldErrors, path: str, text: str) -> None:
     number = text.removesuffix("%")
     if not quantity.is_valid(number) or quantity.parse(number) < 0 or (number != text and quantity.parse(number) > 100):
-        errors.invalid(path, text, "must be an amount such as 200Mi, or a percentage such as 10%")
+        errors.invalid(path, text, "must be a quantity such as 200Mi, or a percentage such as 10%")
 
 
 def _check_duration(errors: FieldErrors, path: str, text: str) -> None:
@@ -177,4 +185,4 @@ def _check_duration(errors: FieldErrors, path: str, text: str) -> None:
 
 def _check_log_size(errors: FieldErrors, path: str, text: str | None) -> None:
     if text is not None and (not quantity.is_valid(text) or quantity.memory_bytes(text) < _LOG_BYTES_MIN):
-        errors.invalid(path, text, f"must be an amount of at least {_LOG_BYTES_MIN} bytes, such as 10Mi")
+        errors.invalid(path, text, f"must be a quantity of at least {_LOG_BYTES_MIN} bytes, such as 10Mi")

@@ -1,4 +1,4 @@
-"""Define the section ``releases`` of ClusterSettings: where `orchestr8 upgrade VERSION` finds a version's file."""
+"""The ``releases`` section of ClusterSettings: where `orchestr8 upgrade VERSION` downloads the binary from."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ _URL = re.compile(r"(?:https?://[^\s/@?#]+(?:/[^\s?#]*)?|file:///[^\s?#]*)", re.
 
 
 class ReleaseSettings(ApiStruct, frozen=True, kw_only=True):
-    """ReleaseSettings describes where the releases of orchestr8 itself are."""
+    """ReleaseSettings configures where orchestr8 releases are downloaded from."""
 
-    url: Annotated[str, about("Place of releases: `orchestr8 upgrade VERSION` fetches URL/VERSION/orchestr8.")] = ""
+    url: Annotated[str, about("Base URL of releases: `orchestr8 upgrade VERSION` fetches URL/VERSION/orchestr8.")] = ""
 
 
 def check_releases(errors: FieldErrors, releases: ReleaseSettings) -> None:

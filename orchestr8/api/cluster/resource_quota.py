@@ -1,4 +1,4 @@
-"""Define ResourceQuota: how much all objects of a namespace may ask for together. Source: the API reference."""
+"""ResourceQuota: limits on the total resources of a namespace. Source: the Kubernetes API reference."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BEST_EFFORT, NOT_BEST_EFFORT = "BestEffort", "NotBestEffort"
 PRIORITY_CLASS = "PriorityClass"
 CROSS_NAMESPACE = "CrossNamespacePodAffinity"
 SCOPES = (BEST_EFFORT, CROSS_NAMESPACE, NOT_BEST_EFFORT, NOT_TERMINATING, PRIORITY_CLASS, TERMINATING)
-# Kinds whose number has a short name beside count/RESOURCE.GROUP.
+# Kinds whose object count has a short name in addition to count/RESOURCE.GROUP.
 SHORT_COUNTS = {
     "ConfigMap": "configmaps",
     "PersistentVolumeClaim": "persistentvolumeclaims",
@@ -27,12 +27,12 @@ SHORT_COUNTS = {
     "Secret": "secrets",
     "Service": "services",
 }
-# What containers must say where it is counted.
+# If a quota limits one of these resources, every container must specify it.
 COMPUTE = ("cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory")
 
 
 class ScopedResourceSelectorRequirement(ApiStruct, frozen=True, kw_only=True):
-    """A ScopedResourceSelectorRequirement is one condition that a pod must meet to count."""
+    """A ScopedResourceSelectorRequirement is one condition that a pod must meet to count towards a quota."""
 
     operator: Annotated[str, about("In, NotIn, Exists or DoesNotExist.")] = always("")
     scope_name: Annotated[
@@ -42,27 +42,29 @@ class ScopedResourceSelectorRequirement(ApiStruct, frozen=True, kw_only=True):
 
 
 class ScopeSelector(ApiStruct, frozen=True, kw_only=True):
-    """A ScopeSelector selects the pods that count: those that meet all its conditions."""
+    """A ScopeSelector restricts a quota to the pods that meet all its requirements."""
 
     ATOMIC: ClassVar[bool] = True
 
-    match_expressions: Annotated[tuple[ScopedResourceSelectorRequirement, ...], about("The conditions.")] = ()
+    match_expressions: Annotated[
+        tuple[ScopedResourceSelectorRequirement, ...], about("Requirements, all of which must be met.")
+    ] = ()
 
 
 class ResourceQuotaSpec(ApiStruct, frozen=True, kw_only=True):
-    """ResourceQuotaSpec describes the limits of a ResourceQuota and the pods that count."""
+    """ResourceQuotaSpec describes the limits of a ResourceQuota and the pods that they apply to."""
 
     hard: Annotated[
-        dict[str, Quantity], about("The most there may be, by resource: such as pods, requests.cpu, count/jobs.batch.")
+        dict[str, Quantity], about("Limits by resource name, such as pods, requests.cpu or count/jobs.batch.")
     ] = {}
-    scope_selector: Annotated[ScopeSelector | None, about("Only pods that this selects count.")] = None
-    scopes: Annotated[tuple[str, ...], about("Only pods to which all of these apply count.")] = ()
+    scope_selector: Annotated[ScopeSelector | None, about("Restricts the quota to the pods that it selects.")] = None
+    scopes: Annotated[tuple[str, ...], about("Restricts the quota to pods that match all of these scopes.")] = ()
 
 
 class ResourceQuotaStatus(ApiStruct, frozen=True, kw_only=True):
     """ResourceQuotaStatus describes the limits in effect and the current usage."""
 
-    hard: Annotated[dict[str, Quantity], about("The bounds that are in force.")] = {}
+    hard: Annotated[dict[str, Quantity], about("Limits currently in effect.")] = {}
     used: Annotated[dict[str, Quantity], about("Current usage of each limited resource.")] = {}
 
 
@@ -71,16 +73,16 @@ class ResourceQuota(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("ResourceQuota")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ResourceQuotaSpec, about("Desired state.")] = empty(ResourceQuotaSpec)
-    status: Annotated[ResourceQuotaStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ResourceQuotaStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ResourceQuotaStatus
     )
 
 
-_WHOLE = frozenset({"pods", "services.loadbalancers", "services.nodeports", *SHORT_COUNTS.values()})
+_INTEGER_RESOURCES = frozenset({"pods", "services.loadbalancers", "services.nodeports", *SHORT_COUNTS.values()})
 _STORAGE = ("ephemeral-storage", "limits.ephemeral-storage", "requests.ephemeral-storage", "requests.storage")
-_KNOWN = frozenset({*_WHOLE, *_STORAGE, *COMPUTE})
+_KNOWN = frozenset({*_INTEGER_RESOURCES, *_STORAGE, *COMPUTE})
 _OPPOSITES = ((BEST_EFFORT, NOT_BEST_EFFORT), (TERMINATING, NOT_TERMINATING))
 
 
@@ -90,8 +92,8 @@ def check_resource_quota(errors: FieldErrors, quota: ResourceQuota) -> None:
         path = f"spec.hard[{name}]"
         if "/" not in name and name not in _KNOWN and not name.removeprefix("requests.").startswith("hugepages-"):
             errors.invalid(path, name, "must be a standard resource for quota")
-        is_whole = name in _WHOLE or name.startswith("count/") or name.endswith("/persistentvolumeclaims")
-        if is_whole and quantity.is_valid(text) and quantity.parse(text).denominator != 1:
+        is_count = name in _INTEGER_RESOURCES or name.startswith("count/") or name.endswith("/persistentvolumeclaims")
+        if is_count and quantity.is_valid(text) and quantity.parse(text).denominator != 1:
             errors.invalid(path, text, "must be an integer")
     _check_scopes(errors, quota, quota.spec.scopes, "spec.scopes")
     if quota.spec.scope_selector is not None:
@@ -130,10 +132,10 @@ def _check_requirement(errors: FieldErrors, requirement: ScopedResourceSelectorR
 
 
 def _resource_quota_row(quota: ResourceQuota, now: dt.datetime) -> list[Cell]:
-    """Return the cells of a ResourceQuota: what is used of each bound. Limits have a column of their own."""
+    """Return the table row: usage and quota of each resource, with ``limits.*`` in a separate column."""
     bounds: tuple[list[str], list[str]] = ([], [])
-    for name, most in sorted(quota.status.hard.items()):
-        bounds[name.startswith("limits.")].append(f"{name}: {quota.status.used.get(name, '0')}/{most}")
+    for name, quota_amount in sorted(quota.status.hard.items()):
+        bounds[name.startswith("limits.")].append(f"{name}: {quota.status.used.get(name, '0')}/{quota_amount}")
     return [quota.metadata.name, *map(", ".join, bounds), age(quota.metadata.creation_timestamp, now)]
 
 
@@ -146,8 +148,8 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_resource_quota_update,
         columns=(
             NAME,
-            Column("Request", "What is used, of what there may be."),
-            Column("Limit", "The sum of limits, of what it may be."),
+            Column("Request", "Usage and quota of requests and object counts."),
+            Column("Limit", "Usage and quota of limits."),
             AGE,
         ),
         row=_resource_quota_row,

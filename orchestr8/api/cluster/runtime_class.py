@@ -1,6 +1,7 @@
-"""Define RuntimeClass: a name for what runs containers. Source: the Kubernetes API reference, node.k8s.io/v1.
+"""RuntimeClass: a named container runtime. Source: the Kubernetes API reference, node.k8s.io/v1.
 
-Nodes run every container with the host's own OCI runtime. A class that names another is kept; its pods never start.
+Nodes run every container with the host's OCI runtime. A class with any other handler is accepted, but its pods never
+start.
 """
 
 from __future__ import annotations
@@ -19,13 +20,13 @@ from orchestr8.api.pods.placement import Toleration
 from orchestr8.api.pods.placement_rules import check_toleration
 
 GROUP = "node.k8s.io"
-HANDLERS = ("crun", "runc")  # names of what Podman uses unless told otherwise
+HANDLERS = ("crun", "runc")  # names of Podman's default runtimes
 
 
 class Overhead(ApiStruct, frozen=True, kw_only=True):
-    """Overhead lists the resources that a pod takes in addition to its containers."""
+    """Overhead lists the resources that a pod uses in addition to its containers."""
 
-    pod_fixed: Annotated[dict[str, Quantity], about("Resources that each pod takes besides its containers.")] = {}
+    pod_fixed: Annotated[dict[str, Quantity], about("Resources that each pod uses in addition to its containers.")] = {}
 
 
 class Scheduling(ApiStruct, frozen=True, kw_only=True):
@@ -36,14 +37,16 @@ class Scheduling(ApiStruct, frozen=True, kw_only=True):
 
 
 class RuntimeClass(Object, frozen=True, kw_only=True):
-    """A RuntimeClass names a container runtime that pods can ask for."""
+    """A RuntimeClass names a container runtime that pods can request."""
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("RuntimeClass")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     handler: Annotated[str, about("Name of the runtime on the nodes.")] = always("")
-    overhead: Annotated[Overhead | None, about("What a pod takes besides its containers.")] = None
-    scheduling: Annotated[Scheduling | None, about("Which nodes have the runtime; all unless set.")] = None
+    overhead: Annotated[Overhead | None, about("Resources that a pod uses in addition to its containers.")] = None
+    scheduling: Annotated[
+        Scheduling | None, about("Selects the nodes that have the runtime. Defaults to all nodes.")
+    ] = None
 
 
 def check_runtime_class(errors: FieldErrors, runtime_class: RuntimeClass) -> None:

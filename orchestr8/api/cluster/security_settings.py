@@ -1,7 +1,7 @@
-"""Define the section ``security`` of ClusterSettings, and what holds for a container that says nothing of its rights.
+"""The ``security`` section of ClusterSettings, and the defaults for containers without a security context.
 
-``defaults`` chooses all of that at once; a field that is set wins over it. Sources: Kubernetes, "Configure a Security
-Context for a Pod or Container", "Process ID Limits And Reservations"; containerd's default capabilities.
+``defaults`` selects a whole profile, and individual fields override it. Sources: Kubernetes, "Configure a Security
+Context for a Pod or Container" and "Process ID Limits And Reservations"; containerd's default capabilities.
 """
 
 from __future__ import annotations
@@ -26,44 +26,46 @@ class SecuritySettings(ApiStruct, frozen=True, kw_only=True):
 
     defaults: Annotated[
         str | None,
-        about("What containers may do where their pods say nothing: kubernetes (default), or hardened for less."),
+        about("Default security profile for containers: kubernetes (default), or the more restrictive hardened."),
     ] = None
     allow_privilege_escalation: Annotated[
         bool | None,
         about(
-            "Whether setuid programs gain rights in containers that do not say; default true, hardened false.",
+            "Whether setuid programs can gain privileges unless a container specifies otherwise. Defaults to true, "
+            "or false if hardened.",
             zero_matters=True,
         ),
     ] = None
     dropped_capabilities: Annotated[
         tuple[str, ...],
         about(
-            "Default capabilities that a container has only if it adds them; "
-            "default none, hardened AUDIT_WRITE, MKNOD and NET_RAW."
+            "Capabilities to remove from the default set; containers can add them back. Defaults to none, or "
+            "AUDIT_WRITE, MKNOD and NET_RAW if hardened."
         ),
     ] = ()
     seccomp_default: Annotated[
         bool | None,
         about(
-            "Whether containers without a seccompProfile get RuntimeDefault; default false, hardened true.",
+            "Whether containers without a seccompProfile use RuntimeDefault. Defaults to false, or true if hardened.",
             zero_matters=True,
         ),
     ] = None
     automount_service_account_token: Annotated[
         bool | None,
         about(
-            "Whether pods get a token of their ServiceAccount when neither they nor the account says so; default true.",
+            "Whether pods get a ServiceAccount token if neither the pod nor the account specifies it. Defaults to "
+            "true.",
             zero_matters=True,
         ),
     ] = None
     encryption_key_generation: Annotated[
         Int32 | None,
-        about("Raised by one, every host makes a new key for what it keeps on disk: orchestr8 secrets rotate-key."),
+        about("Increment to make every host generate a new key for its data on disk: orchestr8 secrets rotate-key."),
     ] = None
 
 
 class ContainerDefaults(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a container gets where its pod says nothing. The values given here are Kubernetes'."""
+    """Security settings for containers that specify none. The field defaults are those of Kubernetes."""
 
     allow_privilege_escalation: bool = True
     dropped_capabilities: tuple[str, ...] = ()
@@ -80,14 +82,14 @@ _HARDENED = ContainerDefaults(
 
 
 def container_defaults(security: SecuritySettings, nodes: NodeSettings) -> ContainerDefaults:
-    """Return what holds under these settings."""
-    chosen = _HARDENED if security.defaults == HARDENED else ContainerDefaults()
+    """Return the effective container defaults for these settings."""
+    profile = _HARDENED if security.defaults == HARDENED else ContainerDefaults()
     escalation, seccomp = security.allow_privilege_escalation, security.seccomp_default
     return ContainerDefaults(
-        allow_privilege_escalation=chosen.allow_privilege_escalation if escalation is None else escalation,
-        dropped_capabilities=security.dropped_capabilities or chosen.dropped_capabilities,
-        seccomp_default=chosen.seccomp_default if seccomp is None else seccomp,
-        pids_limit=nodes.pod_pids_limit or chosen.pids_limit,
+        allow_privilege_escalation=profile.allow_privilege_escalation if escalation is None else escalation,
+        dropped_capabilities=security.dropped_capabilities or profile.dropped_capabilities,
+        seccomp_default=profile.seccomp_default if seccomp is None else seccomp,
+        pids_limit=nodes.pod_pids_limit or profile.pids_limit,
     )
 
 

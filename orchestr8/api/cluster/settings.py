@@ -1,8 +1,8 @@
-"""Define ClusterSettings: what an operator sets once for the whole cluster, in one object named ``cluster``.
+"""ClusterSettings: the operator's cluster-wide settings, in a single object named ``cluster``.
 
-The masters make it at their start, and what nobody set in it means the default. Every node is told of it and every
-master reads it from the state: no file has to be the same on many hosts. What a single host needs before it can reach
-the cluster (addresses, folders) is in its own configuration file instead (config.py).
+The masters create the object at startup, and unset fields use their defaults. It is sent to every node and each master
+reads it from the store, so no file has to be kept in sync across hosts. Settings that a host needs before it can reach
+the cluster (addresses, directories) are in its own configuration file instead (config.py).
 """
 
 from __future__ import annotations
@@ -40,29 +40,29 @@ NAME = "cluster"
 class ClusterSettingsSpec(ApiStruct, frozen=True, kw_only=True):
     """ClusterSettingsSpec holds the desired settings, grouped by area."""
 
-    nodes: Annotated[NodeSettings, about("Thresholds, reserves and bounds of every node.")] = NodeSettings()
-    network: Annotated[NetworkSettings, about("How pods of different nodes reach each other.")] = NetworkSettings()
-    load_balancer: Annotated[LoadBalancerSettings, about("Where Services of type LoadBalancer are reached.")] = (
+    nodes: Annotated[NodeSettings, about("Thresholds, reserves and limits of every node.")] = NodeSettings()
+    network: Annotated[NetworkSettings, about("Overlay network between nodes.")] = NetworkSettings()
+    load_balancer: Annotated[LoadBalancerSettings, about("Addresses for Services of type LoadBalancer.")] = (
         LoadBalancerSettings()
     )
-    dns: Annotated[DnsSettings, about("Where nodes ask for names that are not the cluster's own.")] = DnsSettings()
+    dns: Annotated[DnsSettings, about("DNS servers for names outside the cluster.")] = DnsSettings()
     registries: Annotated[
-        tuple[RegistrySettings, ...], about("Registries: mirrors, authorities, credentials.", merge_key="prefix")
+        tuple[RegistrySettings, ...], about("Registry mirrors, CA certificates and credentials.", merge_key="prefix")
     ] = ()
-    images: Annotated[ImageSettings, about("Pulling images, and removing those that nothing uses.")] = ImageSettings()
+    images: Annotated[ImageSettings, about("Image pulls and removal of unused images.")] = ImageSettings()
     ingress: Annotated[IngressSettings, about("Whether, where and how Ingresses are served.")] = IngressSettings()
     gateway: Annotated[GatewaySettings, about("Whether and where Gateway API is served.")] = GatewaySettings()
     security: Annotated[SecuritySettings, about("Security settings of the cluster.")] = SecuritySettings()
-    releases: Annotated[ReleaseSettings, about("Where new versions of orchestr8 are.")] = ReleaseSettings()
+    releases: Annotated[ReleaseSettings, about("Download location of orchestr8 releases.")] = ReleaseSettings()
 
 
 class ClusterSettingsStatus(ApiStruct, frozen=True, kw_only=True):
-    """ClusterSettingsStatus describes what the masters decided from the reports of the nodes."""
+    """ClusterSettingsStatus describes what the masters have decided based on the nodes' reports."""
 
-    network: Annotated[NetworkStatus, about("How pods of different nodes reach each other now.")] = NetworkStatus()
+    network: Annotated[NetworkStatus, about("Overlay network currently in use.")] = NetworkStatus()
     pod_ranges: Annotated[
         tuple[str, ...],
-        about("Ranges that nodes had, the one given back longest ago first, then those that they have."),
+        about("Pod CIDRs that were ever assigned: released ranges (oldest first), then ranges in use."),
     ] = ()
 
 
@@ -71,16 +71,16 @@ class ClusterSettings(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ClusterSettings")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ClusterSettingsSpec, about("Desired state.")] = empty(ClusterSettingsSpec)
-    status: Annotated[ClusterSettingsStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ClusterSettingsStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ClusterSettingsStatus
     )
 
 
 DEFAULTS = ClusterSettings(metadata=ObjectMeta(name=NAME))
-# What holds where the model says None or nothing. Others have no value unless set, and are not shown until then.
-_UNLESS_SET: dict[str, dict[str, Any]] = {
+# Defaults for fields that are None or empty in the model. Other such fields have no default and are shown only if set.
+_IMPLICIT_DEFAULTS: dict[str, dict[str, Any]] = {
     "nodes": {
         "evictionHard": DEFAULT_EVICTION_HARD,
         "evictionMaxPodGracePeriod": 30,
@@ -103,20 +103,20 @@ _UNLESS_SET: dict[str, dict[str, Any]] = {
 
 
 def with_defaults(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the JSON of stored settings as clients see it, with every default."""
+    """Return the stored settings as clients see them, with all defaults filled in."""
     return {**value, "spec": _merge_defaults(value.get("spec") or {}, defaults())}
 
 
 def without_defaults(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what a client sent without the values that equal the defaults, as it is stored."""
+    """Return a client's settings as they are stored, without the values that equal their defaults."""
     spec = value.get("spec")
     return {**value, "spec": _remove_defaults(spec, defaults())} if isinstance(spec, dict) else dict(value)
 
 
 @cache
 def defaults() -> dict[str, Any]:
-    """Return the JSON of a spec in which nothing is set."""
-    return _merge_defaults(_UNLESS_SET, _values_of(ClusterSettingsSpec()))
+    """Return the JSON of the default spec."""
+    return _merge_defaults(_IMPLICIT_DEFAULTS, _values_of(ClusterSettingsSpec()))
 
 
 def _values_of(struct: ApiStruct) -> dict[str, Any]:
@@ -126,40 +126,42 @@ def _values_of(struct: ApiStruct) -> dict[str, Any]:
         if isinstance(item, ApiStruct)
         else []
         if item == ()
-        else item  # a list that is not empty: none yet
+        else item  # no setting has a non-empty list as its default yet
         for name, item in values.items()
         if item is not None
     }
 
 
 def _merge_defaults(value: Mapping[str, Any], unset: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``value`` with the defaults that it leaves out, in the order of the fields."""
+    """Return ``value`` with the omitted defaults filled in, in field order."""
     filled = dict(unset)
     for name, item in value.items():
-        below = unset.get(name)
-        if isinstance(item, Mapping) and isinstance(below, Mapping):
-            filled[name] = _merge_defaults(item, below)
+        default = unset.get(name)
+        if isinstance(item, Mapping) and isinstance(default, Mapping):
+            filled[name] = _merge_defaults(item, default)
         elif item is not None:
             filled[name] = item
     return filled
 
 
 def _remove_defaults(value: Mapping[str, Any], unset: Mapping[str, Any]) -> dict[str, Any]:
-    bare = {}
+    stripped = {}
     for name, item in value.items():
-        below = unset.get(name)
-        if isinstance(item, dict) and isinstance(below, Mapping):
-            item = _remove_defaults(item, below)
+        default = unset.get(name)
+        if isinstance(item, dict) and isinstance(default, Mapping):
+            item = _remove_defaults(item, default)
             if item:
-                bare[name] = item
-        elif item != below or name not in unset or type(item) is not type(below):
-            bare[name] = item
-    return bare
+                stripped[name] = item
+        elif item != default or name not in unset or type(item) is not type(default):
+            stripped[name] = item
+    return stripped
 
 
 def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     if settings.metadata.name != NAME:
-        errors.invalid("metadata.name", settings.metadata.name, f'there is one such object, named "{NAME}"')
+        errors.invalid(
+            "metadata.name", settings.metadata.name, f'there can only be one ClusterSettings object, named "{NAME}"'
+        )
     check_node_settings(errors, settings.spec.nodes, "spec.nodes")
     check_pools(errors, settings.spec.load_balancer, "spec.loadBalancer")
     check_network(errors, settings.spec.network, "spec.network")
@@ -175,7 +177,9 @@ def check_settings_update(errors: FieldErrors, old: ClusterSettings, new: Cluste
     check_network_update(errors, old.spec.network, new.spec.network, "spec.network")
     before, after = (each.spec.security.encryption_key_generation or 0 for each in (old, new))
     if before > after:
-        errors.forbidden("spec.security.encryptionKeyGeneration", f"it only grows: give {before + 1}")
+        errors.forbidden(
+            "spec.security.encryptionKeyGeneration", f"cannot be decreased: to rotate the keys, set it to {before + 1}"
+        )
 
 
 KINDS: tuple[Kind, ...] = (

@@ -1,4 +1,4 @@
-"""Define StorageVersionMigration: a request to write all objects of a resource anew, in the version that is stored now.
+"""StorageVersionMigration: a request to rewrite all objects of a resource in its current storage version.
 
 Source: the Kubernetes API reference, storagemigration.k8s.io/v1.
 """
@@ -28,32 +28,32 @@ class GroupResource(ApiStruct, frozen=True, kw_only=True):
     """A GroupResource names a resource without its version."""
 
     group: Annotated[str, about("API group; empty for the core group.")] = always("")
-    resource: Annotated[str, about("Plural of the kind, such as secrets.")] = always("")
+    resource: Annotated[str, about("Plural resource name, such as secrets.")] = always("")
 
 
 class StorageVersionMigrationSpec(ApiStruct, frozen=True, kw_only=True):
-    """StorageVersionMigrationSpec says what is migrated."""
+    """StorageVersionMigrationSpec specifies the resource to migrate."""
 
-    resource: Annotated[GroupResource, about("The resource whose objects are written anew.")] = empty(GroupResource)
+    resource: Annotated[GroupResource, about("The resource whose objects are rewritten.")] = empty(GroupResource)
 
 
 class StorageVersionMigrationStatus(ApiStruct, frozen=True, kw_only=True):
-    """StorageVersionMigrationStatus says how far a migration is."""
+    """StorageVersionMigrationStatus reports the progress of a migration."""
 
     conditions: Annotated[tuple[Condition, ...], about("Running, then Succeeded or Failed.", merge_key="type")] = ()
     resource_version: Annotated[
-        str | None, about("The revision at which the migration began: what was written later needs none.")
+        str | None, about("Resource version at the start of the migration. Later writes need no migration.")
     ] = None
 
 
 class StorageVersionMigration(Object, frozen=True, kw_only=True):
-    """A StorageVersionMigration asks that all objects of a resource are stored in its current version."""
+    """A StorageVersionMigration requests that all objects of a resource be rewritten in its storage version."""
 
     api_version: str = always("storagemigration.k8s.io/v1")
     kind: str = always("StorageVersionMigration")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[StorageVersionMigrationSpec, about("Desired state.")] = empty(StorageVersionMigrationSpec)
-    status: Annotated[StorageVersionMigrationStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[StorageVersionMigrationStatus, about("Observed state. Set by the system, not by users.")] = empty(
         StorageVersionMigrationStatus
     )
 
@@ -73,9 +73,9 @@ def check_migration_update(errors: FieldErrors, old: StorageVersionMigration, ne
     check_unchanged(errors, {"spec": (old.spec, new.spec)})
     if old.status.resource_version is not None:
         check_unchanged(errors, {"status.resourceVersion": (old.status.resource_version, new.status.resource_version)})
-    for end in (SUCCEEDED, FAILED):
-        if has_condition(old, end) and not has_condition(new, end):
-            errors.forbidden("status.conditions", f"{end} stays true once it is")
+    for final_condition in (SUCCEEDED, FAILED):
+        if has_condition(old, final_condition) and not has_condition(new, final_condition):
+            errors.forbidden("status.conditions", f"{final_condition} cannot be unset once it is true")
 
 
 def _migration_row(migration: StorageVersionMigration, now: dt.datetime) -> list[Cell]:
@@ -91,7 +91,7 @@ KINDS: tuple[Kind, ...] = (
         subresources=(STATUS,),
         validate=check_migration,
         validate_update=check_migration_update,
-        columns=(NAME, Column("Resource", "The resource whose objects are written anew.")),
+        columns=(NAME, Column("Resource", "The resource whose objects are rewritten.")),
         row=_migration_row,
     ),
 )

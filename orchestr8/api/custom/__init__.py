@@ -1,12 +1,12 @@
-"""Define kinds that users add, and process objects that follow such definitions. Pure.
+"""Custom resources: the definitions of user-defined kinds, and the processing of their objects. Pure.
 
-| file | answers |
+| file | contents |
 |---|---|
-| definition.py | what a CustomResourceDefinition and its schemas say |
-| definition_rules.py, structural.py | what is wrong with a definition, and with its schemas |
-| object.py | what an object of a custom kind is, and under which name the state keeps it |
-| kind.py | a definition's version as a kind like any other, with its columns and /scale |
-| pruning.py | which fields are removed, which defaults are filled in |
-| rules.py, values.py | what is wrong with an object: by x-kubernetes-validations, by the schema |
-| shape.py | the schema as a tree of shapes, by which server-side apply merges |
+| definition.py | the models of CustomResourceDefinition and its schemas |
+| definition_rules.py, structural.py | validation of a definition and of its schemas |
+| object.py | the model of a custom object, and its kind name in the store |
+| kind.py | one version of a definition as an ordinary Kind, with its columns and /scale |
+| pruning.py | removal of unknown fields, and defaulting |
+| rules.py, values.py | validation of an object against x-kubernetes-validations and against the schema |
+| shape.py | the schema as a tree of shapes, for server-side apply |
 """

@@ -1,7 +1,7 @@
-"""Fill in and validate CustomResourceDefinitions: names, versions, columns and subresources.
+"""Defaults and validation for CustomResourceDefinitions: names, versions, columns and subresources.
 
-Their schemas are checked in structural.py. Source: Kubernetes, "Extend the Kubernetes API with
-CustomResourceDefinitions" and "Versions in CustomResourceDefinitions".
+Schemas are checked in structural.py. Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions" and
+"Versions in CustomResourceDefinitions".
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from orchestr8.errors import BadRequest
 
 
 def default_definition(definition: CustomResourceDefinition) -> CustomResourceDefinition:
-    """Fill in a definition's defaults, and add its storage version to the stored versions in the status.
+    """Apply a definition's defaults, and add its storage version to ``status.storedVersions``.
 
-    From now on objects may be stored in that version.
+    Objects may be stored in that version from this point on.
     """
     names = definition.spec.names
     names = fill(names, singular=names.kind.lower(), list_kind=f"{names.kind}List") if names.kind else names
@@ -48,7 +48,7 @@ APPROVAL = "api-approved.kubernetes.io"
 _PROTECTED = (".k8s.io", ".kubernetes.io")
 _COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int64", "password")
-_SELECTABLE = 8
+_MAX_SELECTABLE_FIELDS = 8
 
 
 def check_definition(errors: FieldErrors, definition: CustomResourceDefinition) -> None:
@@ -76,9 +76,9 @@ def check_definition(errors: FieldErrors, definition: CustomResourceDefinition) 
 
 
 def check_definition_update(errors: FieldErrors, old: CustomResourceDefinition, new: CustomResourceDefinition) -> None:
-    """Check that existing objects are still found and can still be read.
+    """Check that existing objects can still be found and read.
 
-    They are found by group, kind and scope, and read in every version that they were ever stored in.
+    Objects are looked up by group, kind and scope, and may be in any version that was ever the storage version.
     """
     if new.spec != old.spec:
         check_rule_types(errors, new, old)
@@ -93,12 +93,14 @@ def check_definition_update(errors: FieldErrors, old: CustomResourceDefinition, 
     for index, version in enumerate(new.status.stored_versions):
         if version not in names:
             errors.invalid(
-                f"status.storedVersions[{index}]", version, "must appear in spec.versions: objects may be kept in it"
+                f"status.storedVersions[{index}]",
+                version,
+                "must appear in spec.versions: objects may be stored in this version",
             )
 
 
 def check_group(errors: FieldErrors, definition: CustomResourceDefinition, served: Collection[str]) -> None:
-    """Check the group's name. ``served`` are the groups of the kinds that the cluster itself serves."""
+    """Check the group name. ``served`` holds the groups of the built-in kinds."""
     group = definition.spec.group
     if not group:
         errors.required("spec.group")
@@ -107,7 +109,7 @@ def check_group(errors: FieldErrors, definition: CustomResourceDefinition, serve
     elif "." not in group:
         errors.invalid("spec.group", group, "should be a domain with at least one dot")
     elif group in served:
-        errors.invalid("spec.group", group, "is served by the cluster itself")
+        errors.invalid("spec.group", group, "is a built-in API group")
     elif group.endswith(_PROTECTED) and not definition.metadata.annotations.get(APPROVAL):
         errors.required(
             f"metadata.annotations[{APPROVAL}]", "protected groups must have approval annotation: a URL, or unapproved"
@@ -174,8 +176,8 @@ def _check_version(errors: FieldErrors, version: CustomResourceDefinitionVersion
         _check_path(errors, scale.status_replicas_path, f"{item_path}.statusReplicasPath", (".status.",))
         if scale.label_selector_path:
             _check_path(errors, scale.label_selector_path, f"{item_path}.labelSelectorPath", (".spec.", ".status."))
-    if len(version.selectable_fields) > _SELECTABLE:
-        errors.too_many(f"{path}.selectableFields", len(version.selectable_fields), _SELECTABLE)
+    if len(version.selectable_fields) > _MAX_SELECTABLE_FIELDS:
+        errors.too_many(f"{path}.selectableFields", len(version.selectable_fields), _MAX_SELECTABLE_FIELDS)
     for index, selectable in enumerate(version.selectable_fields):
         item_path = f"{path}.selectableFields[{index}].jsonPath"
         fields = _check_path(errors, selectable.json_path, item_path, (".",))
@@ -183,13 +185,15 @@ def _check_version(errors: FieldErrors, version: CustomResourceDefinitionVersion
         if fields and (
             field_schema is None or field_schema.type not in ("boolean", "integer", "string") or fields[0] == "metadata"
         ):
-            errors.invalid(item_path, selectable.json_path, "must point to a string, boolean or integer of the schema")
+            errors.invalid(
+                item_path, selectable.json_path, "must point to a string, boolean or integer field in the schema"
+            )
 
 
 def _check_path(errors: FieldErrors, path: str, where: str, starts: tuple[str, ...]) -> tuple[str, ...]:
-    """Check a path and return its fields, or () for a path that is refused.
+    """Check a JSONPath and return its fields, or () if it is invalid.
 
-    With ``starts`` only plain fields below one of these are accepted.
+    If ``starts`` is given, only plain field paths with one of these prefixes are accepted.
     """
     if not path:
         errors.required(where)
@@ -200,7 +204,7 @@ def _check_path(errors: FieldErrors, path: str, where: str, starts: tuple[str, .
         errors.invalid(where, path, error.message)
         return ()
     if starts and (fields is None or not path.startswith(starts)):
-        errors.invalid(where, path, f"must be plain fields below {' or '.join(starts)}, such as .spec.replicas")
+        errors.invalid(where, path, f"must be a plain field path under {' or '.join(starts)}, such as .spec.replicas")
         return ()
     return fields or ()
 

@@ -1,4 +1,4 @@
-"""Warn of formats of texts that a definition names and Kubernetes does not know. Source: its API server's answers."""
+"""Warnings about string formats in a definition that Kubernetes does not recognise, in its API server's wording."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from orchestr8.api.custom.definition import CustomResourceDefinition, schemas_of
 
-# Dashes in a format's name do not count.
+# Dashes in format names are ignored.
 _KNOWN = frozenset(
     {
         *("bsonobjectid", "byte", "cidr", "creditcard", "date", "datetime", "duration", "email", "hexcolor"),

@@ -1,4 +1,4 @@
-"""Make a kind of one version of a definition, with the interface that built-in kinds have. Pure."""
+"""Build a Kind from one version of a CustomResourceDefinition, with the same interface as built-in kinds. Pure."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ _VERSION = re.compile(r"v([1-9][0-9]{0,8})(?:(alpha|beta)([1-9][0-9]{0,8}))?")
 
 
 class CustomKind(Kind, frozen=True, kw_only=True, eq=False):
-    """Describe one served version of a custom kind.
+    """One served version of a custom kind.
 
-    ``storage`` is the version that objects are stored in, ``schemas`` has the schemas of all versions by name.
-    ``deprecation`` is the warning for users of this version, or "". ``edition`` changes whenever the definition does.
-    ``converter`` is the webhook that converts objects between versions, called with ``review_version``; without it only
-    the version's name changes. A kind equals only itself, so that it can be a cache's key.
+    ``storage`` is the storage version, and ``schemas`` holds the schemas of all versions by name. ``deprecation`` is
+    the warning for clients of this version, or "". ``edition`` changes whenever the definition does. ``converter`` is
+    the conversion webhook, which is called with ``review_version``; without one, conversion changes only the
+    apiVersion. Instances compare by identity so that they can be cache keys.
     """
 
     schema: JSONSchemaProps
@@ -52,7 +52,7 @@ class CustomKind(Kind, frozen=True, kw_only=True, eq=False):
 
 
 def kinds_of(definition: CustomResourceDefinition) -> Iterator[CustomKind]:
-    """Yield a kind for each served version, in the order in which clients should prefer them."""
+    """Yield a kind for each served version, preferred versions first."""
     served = [version for version in definition.spec.versions if version.served]
     for version in sorted(served, key=lambda version: version_sort_key(version.name)):
         yield _kind(definition, version)
@@ -60,7 +60,7 @@ def kinds_of(definition: CustomResourceDefinition) -> Iterator[CustomKind]:
 
 @lru_cache(256)
 def kind_in_version(kind: CustomKind, version: str) -> CustomKind:
-    """Return ``kind`` in another of its versions, as far as the content of objects goes."""
+    """Return ``kind`` with the name and schema of another of its versions."""
     return msgspec.structs.replace(kind, version=version, schema=kind.schemas.get(version, ANY_OBJECT))
 
 
@@ -74,7 +74,7 @@ def version_sort_key(version: str) -> tuple[int, int, int, str]:
 
 
 def to_json_value(obj: CustomObject) -> dict[str, Any]:
-    """Return the whole object as its JSON would load. Its content is shared: do not change it."""
+    """Return the whole object as plain JSON values. The content is shared, so do not modify it."""
     return {**to_mapping(obj), "metadata": msgspec.json.decode(msgspec.json.encode(obj.metadata))}
 
 
@@ -114,23 +114,27 @@ def _kind(definition: CustomResourceDefinition, version: CustomResourceDefinitio
         edition=f"{definition.metadata.uid}-{definition.metadata.generation}",
         terminating=definition.metadata.deletion_timestamp is not None,
     )
-    printed = version.additional_printer_columns
-    return msgspec.structs.replace(kind, columns=_columns(printed), row=_row(printed)) if printed else kind
-
-
-def _columns(printed: tuple[CustomResourceColumnDefinition, ...]) -> tuple[Column, ...]:
-    return NAME, *(
-        Column(each.name, each.description or each.json_path, each.type, each.priority or 0, each.format or "")
-        for each in printed
+    printer_columns = version.additional_printer_columns
+    return (
+        msgspec.structs.replace(kind, columns=_columns(printer_columns), row=_row(printer_columns))
+        if printer_columns
+        else kind
     )
 
 
-def _row(printed: tuple[CustomResourceColumnDefinition, ...]) -> Callable[[Any, dt.datetime], list[Any]]:
-    """Return a function that makes the cells of the columns that a definition names."""
+def _columns(printer_columns: tuple[CustomResourceColumnDefinition, ...]) -> tuple[Column, ...]:
+    return NAME, *(
+        Column(each.name, each.description or each.json_path, each.type, each.priority or 0, each.format or "")
+        for each in printer_columns
+    )
+
+
+def _row(printer_columns: tuple[CustomResourceColumnDefinition, ...]) -> Callable[[Any, dt.datetime], list[Any]]:
+    """Return a function that computes the table row for the definition's printer columns."""
 
     def row(obj: CustomObject, now: dt.datetime) -> list[Any]:
         value = to_json_value(obj)
-        return [obj.metadata.name, *(_cell(each, value, now) for each in printed)]
+        return [obj.metadata.name, *(_cell(each, value, now) for each in printer_columns)]
 
     return row
 
@@ -140,7 +144,7 @@ def _schema(version: CustomResourceDefinitionVersion) -> JSONSchemaProps:
 
 
 def _field_reader(path: str) -> Callable[[Any], str | None]:
-    """Return a function that reads a selectable field as text, or None when the object does not have it."""
+    """Return a function that reads a selectable field as a string, or returns None if it is absent."""
 
     def value(obj: CustomObject) -> str | None:
         field = jsonpath.parse(path).first(obj.content)
@@ -150,7 +154,7 @@ def _field_reader(path: str) -> Callable[[Any], str | None]:
 
 
 def _cell(column: CustomResourceColumnDefinition, value: dict[str, Any], now: dt.datetime) -> Any:
-    """Return a column's cell, or None (shown as nothing) when the value is missing or not of the column's type."""
+    """Return a column's cell, or None (shown as empty) if the value is missing or has the wrong type."""
     cell = jsonpath.parse(column.json_path).first(value)
     if cell is None:
         return None
@@ -166,9 +170,9 @@ def _cell(column: CustomResourceColumnDefinition, value: dict[str, Any], now: dt
     return _text(cell)
 
 
-def _age(moment: Any, now: dt.datetime) -> str:
+def _age(timestamp: Any, now: dt.datetime) -> str:
     try:
-        return age(msgspec.convert(moment, dt.datetime), now)
+        return age(msgspec.convert(timestamp, dt.datetime), now)
     except (msgspec.ValidationError, TypeError):
         return "<invalid>"
 
@@ -182,7 +186,7 @@ def _is_number(value: Any) -> bool:
 
 
 def scale_of(kind: CustomKind, obj: CustomObject) -> Scale:
-    """Return the Scale of an object whose kind has that subresource. A value that is no number counts as 0."""
+    """Return the Scale of an object whose kind has that subresource. Non-numeric values count as 0."""
     paths = kind.scale_paths
     assert paths is not None
     selector = jsonpath.parse(paths.label_selector_path).first(obj.content) if paths.label_selector_path else None
@@ -195,7 +199,7 @@ def scale_of(kind: CustomKind, obj: CustomObject) -> Scale:
 
 
 def with_replicas(kind: CustomKind, obj: CustomObject, replicas: int) -> CustomObject:
-    """Return ``obj`` with another number of desired replicas."""
+    """Return ``obj`` with its desired number of replicas replaced."""
     assert kind.scale_paths is not None
     name, *rest = jsonpath.parse(kind.scale_paths.spec_replicas_path).fields or ()
     return with_content(obj, **{name: _set_replicas(obj.content.get(name), rest, replicas)})

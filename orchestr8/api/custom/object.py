@@ -1,7 +1,8 @@
-"""Represent an object of a custom kind: metadata like every other's, and whatever content its definition allows.
+"""The model of a custom object: standard metadata, plus any content that its definition allows.
 
-The state keeps such an object without knowing its definition, under the kind name ``CronTab.stable.example.com``: any
-kind name with a dot is a custom one. So the name follows from the object itself, and an owner's from its reference.
+The store keeps such objects without knowing their definition, under a kind name such as ``CronTab.stable.example.com``.
+Any kind name with a dot is custom. The name can therefore be derived from the object itself, or from an owner
+reference.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ _HEAD = ("apiVersion", "kind", "metadata")
 
 
 class CustomObject(Object, frozen=True, kw_only=True):
-    """Hold an object of a custom kind. ``content`` has every other top-level field, as plain JSON values; it is never
-    changed in place."""
+    """An object of a custom kind.
+
+    ``content`` holds all other top-level fields as plain JSON values, and is never modified in place.
+    """
 
     content: dict[str, Any] = {}
 
@@ -57,7 +60,7 @@ def decode(name: str, data: bytes) -> CustomObject:
     """Decode a custom object from JSON. Raises msgspec.DecodeError and BadRequest."""
     head = _head.decode(data)
     if kind_name(head.kind, head.api_version) != name:
-        raise BadRequest(f"{name}: the object says {head.kind} of {head.api_version}")
+        raise BadRequest(f"{name}: the object has kind {head.kind} and apiVersion {head.api_version}")
     content = {field: value for field, value in _content.decode(data).items() if field not in _HEAD}
     return CustomObject(api_version=head.api_version, kind=head.kind, metadata=head.metadata, content=content)
 
@@ -67,7 +70,7 @@ _content = msgspec.json.Decoder(dict[str, Any])
 
 
 def with_status(obj: K, status: Any) -> K:
-    """Return an object of any kind with another status. None removes the status of a custom object."""
+    """Return an object of any kind with its status replaced. None removes the status of a custom object."""
     if isinstance(obj, CustomObject):
         return with_content(obj, status=status)  # type: ignore[return-value]
     return msgspec.structs.replace(obj, status=status)

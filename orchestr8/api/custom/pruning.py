@@ -1,6 +1,6 @@
-"""Prune a custom object's unknown fields and meaningless nulls, and fill in its defaults, before it is validated.
+"""Prune a custom object's unknown fields and non-nullable nulls, and apply its defaults, before validation.
 
-Values are plain JSON and never changed in place. Source: Kubernetes, "Extend the Kubernetes API with
+Values are plain JSON and are never modified in place. Source: Kubernetes, "Extend the Kubernetes API with
 CustomResourceDefinitions", sections on field pruning, defaulting and nullable.
 """
 
@@ -11,13 +11,13 @@ from typing import Any
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.meta import ObjectMeta
 
-HEAD = ("apiVersion", "kind", "metadata")  # of every object, also of one inside another; no schema names them
+HEAD = ("apiVersion", "kind", "metadata")  # implicit fields of every object, including embedded resources
 _METADATA = frozenset(ObjectMeta.__struct_encode_fields__)
 _ANYTHING = JSONSchemaProps(preserve_unknown_fields=True)
 
 
 def schema_of_field(schema: JSONSchemaProps, name: str) -> JSONSchemaProps | None:
-    """Return the schema of an object's field ``name``, or None when the schema does not know it."""
+    """Return the schema of the field ``name``, or None if the schema does not allow it."""
     property_schema = schema.properties.get(name)
     if property_schema is not None:
         return property_schema
@@ -27,9 +27,9 @@ def schema_of_field(schema: JSONSchemaProps, name: str) -> JSONSchemaProps | Non
 
 
 def prune(schema: JSONSchemaProps, value: Any, unknown: list[str], path: str = "", *, root: bool = False) -> Any:
-    """Return ``value`` without the fields that ``schema`` does not name, and add their paths to ``unknown``.
+    """Return ``value`` without the fields that are not in ``schema``, and append their paths to ``unknown``.
 
-    With ``root`` the value is a whole object, whose apiVersion, kind and metadata stay.
+    If ``root`` is set, the value is a whole object and keeps its apiVersion, kind and metadata.
     """
     if isinstance(value, list):
         items = schema.items or (_ANYTHING if schema.preserve_unknown_fields else None)
@@ -58,10 +58,10 @@ def prune(schema: JSONSchemaProps, value: Any, unknown: list[str], path: str = "
 
 
 def fill_defaults(schema: JSONSchemaProps, value: Any) -> Any:
-    """Return ``value`` with defaults where a field is missing, or is null and may not be."""
+    """Return ``value`` with defaults applied to missing fields and to nulls in non-nullable fields."""
     if isinstance(value, list) and schema.items is not None:
         items = schema.items
-        return [fill_defaults(items, items.default if _is_meaningless_null(items, item) else item) for item in value]
+        return [fill_defaults(items, items.default if _is_disallowed_null(items, item) else item) for item in value]
     if not isinstance(value, dict):
         return value
     filled: dict[str, Any] = {}
@@ -69,7 +69,7 @@ def fill_defaults(schema: JSONSchemaProps, value: Any) -> Any:
         property_schema = schema_of_field(schema, name)
         if property_schema is None:
             filled[name] = item
-        elif not _is_meaningless_null(property_schema, item):
+        elif not _is_disallowed_null(property_schema, item):
             filled[name] = fill_defaults(property_schema, item)
         elif property_schema.default is not None:
             filled[name] = fill_defaults(property_schema, property_schema.default)
@@ -79,5 +79,5 @@ def fill_defaults(schema: JSONSchemaProps, value: Any) -> Any:
     return filled
 
 
-def _is_meaningless_null(schema: JSONSchemaProps, value: Any) -> bool:
+def _is_disallowed_null(schema: JSONSchemaProps, value: Any) -> bool:
     return value is None and not schema.nullable and schema is not _ANYTHING

@@ -1,6 +1,6 @@
-"""Check the rules of a definition against the types of its schema.
+"""Type-check the CEL rules of a definition against its schema.
 
-As in Kubernetes, only rules that are new are checked, so a stored definition can always be changed.
+As in Kubernetes, only new rules are checked, so a stored definition can always be updated.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orchestr8.api.field_errors import FieldErrors
 def check_rule_types(
     errors: FieldErrors, new: CustomResourceDefinition, old: CustomResourceDefinition | None = None
 ) -> None:
-    if errors.causes:  # they would be named again
+    if errors.causes:  # the same errors would be reported twice
         return
     stored = {
         (rule.rule, rule.message_expression)
@@ -26,12 +26,12 @@ def check_rule_types(
         for rule in schema.validations
     }
     for path, schema, is_root in _with_rules(new):
-        own = None
+        self_type = None
         for index, rule in enumerate(schema.validations):
             if (rule.rule, rule.message_expression) in stored:
                 continue
-            own = own or of_schema(schema, is_root=is_root)
-            variables = {"self": own, "oldSelf": Declared(Optional.TYPE) if rule.optional_old_self else own}
+            self_type = self_type or of_schema(schema, is_root=is_root)
+            variables = {"self": self_type, "oldSelf": Declared(Optional.TYPE) if rule.optional_old_self else self_type}
             texts = (("rule", rule.rule, "bool"), ("messageExpression", rule.message_expression, "string"))
             for field, text, result in texts:
                 if text and (problem := type_problem(text, variables, result)):

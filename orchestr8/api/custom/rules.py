@@ -1,8 +1,8 @@
-"""Evaluate the rules of a schema (x-kubernetes-validations) for an object.
+"""Evaluate a schema's CEL rules (x-kubernetes-validations) against an object.
 
-A rule sees ``self``, the value that it stands at, and ``oldSelf``, what was there before the update. One that names
-oldSelf is asked only when there is such a value; any other only when the value has changed, so that an object stays
-usable when its rules got stricter. Source: Kubernetes, "Validation rules" and "Transition rules".
+A rule sees ``self``, the value that it is attached to, and ``oldSelf``, that value before the update. A rule that uses
+oldSelf runs only if there is a previous value. Other rules run only if the value has changed, so an object stays
+writable after its rules become stricter. Source: Kubernetes, "Validation rules" and "Transition rules".
 """
 
 from __future__ import annotations
@@ -36,42 +36,42 @@ Pause = Callable[[], None]
 
 @dataclass(frozen=True, slots=True)
 class SchemaRules:
-    """Hold a part of a schema that has rules, or that contains such a part."""
+    """A subschema that has rules or contains a subschema with rules."""
 
     schema: JSONSchemaProps
     fields: dict[str, SchemaRules] = field(default_factory=dict)
-    values: SchemaRules | None = None  # of a map
-    items: SchemaRules | None = None  # of a list
+    values: SchemaRules | None = None  # for a map
+    items: SchemaRules | None = None  # for a list
 
 
 def schema_rules(schema: JSONSchemaProps | None) -> SchemaRules | None:
-    """Return the parts of a schema that have rules, or None when there is no rule in it."""
+    """Return the tree of subschemas that have rules, or None if the schema has no rules."""
     if schema is None:
         return None
-    fields = {name: below for name, each in schema.properties.items() if (below := schema_rules(each)) is not None}
+    fields = {name: child for name, each in schema.properties.items() if (child := schema_rules(each)) is not None}
     additional = schema.additional_properties
     values = schema_rules(additional) if isinstance(additional, JSONSchemaProps) else None
     items = schema_rules(schema.items)
     return SchemaRules(schema, fields, values, items) if schema.validations or fields or values or items else None
 
 
-def check_rules(where: SchemaRules, value: Any, old: Any, pause: Pause) -> FieldErrors:
-    """Evaluate all rules for a whole object and collect their errors. ``old`` is the object before, or NEW.
+def check_rules(rules: SchemaRules, value: Any, old: Any, pause: Pause) -> FieldErrors:
+    """Evaluate all rules for a whole object and collect the errors. ``old`` is the previous object, or NEW.
 
-    ``pause`` is called between two rules and may raise, to end an evaluation that takes too long.
+    ``pause`` is called before each rule and may raise to abort an evaluation that takes too long.
     """
     errors = FieldErrors()
-    before = old if old is NEW else to_cel(where.schema, _without_metadata(old))
-    _Judge(errors, pause).check(where, to_cel(where.schema, _without_metadata(value)), before, "")
+    before = old if old is NEW else to_cel(rules.schema, _without_metadata(old))
+    _RuleEvaluator(errors, pause).check(rules, to_cel(rules.schema, _without_metadata(value)), before, "")
     return errors
 
 
 def rule_problem(rule: ValidationRule) -> str:
-    """Return what is wrong with a rule itself, or ""."""
+    """Return why a rule is invalid, or "" if it is valid."""
     try:
-        if _compiled(rule).type_name not in ("BOOL", "DYN"):
+        if _compile_rule(rule).type_name not in ("BOOL", "DYN"):
             return "must evaluate to a bool"
-        if rule.message_expression and _message(rule).type_name not in ("STRING", "DYN"):
+        if rule.message_expression and _compile_message(rule).type_name not in ("STRING", "DYN"):
             return "messageExpression must evaluate to a string"
     except BadRequest as error:
         return f"compilation failed: {error.message}"
@@ -82,27 +82,27 @@ def is_transition(rule: ValidationRule) -> bool:
     return _OLD.search(rule.rule) is not None
 
 
-class _Judge:
+class _RuleEvaluator:
     def __init__(self, errors: FieldErrors, pause: Pause) -> None:
         self._errors = errors
         self._pause = pause
 
-    def check(self, where: SchemaRules, value: Any, old: Any, path: str) -> None:
+    def check(self, rules: SchemaRules, value: Any, old: Any, path: str) -> None:
         if value is None:
             return
-        for rule in where.schema.validations:
+        for rule in rules.schema.validations:
             transition = is_transition(rule)
             if (transition and old is NEW and not rule.optional_old_self) or (not transition and same(old, value)):
                 continue
             self._pause()
-            self._ask(rule, value, old, path)
-        for below, item, before, field_path in _children(where, value, old, path):
-            self.check(below, item, before, field_path)
+            self._evaluate(rule, value, old, path)
+        for child, item, before, field_path in _children(rules, value, old, path):
+            self.check(child, item, before, field_path)
 
-    def _ask(self, rule: ValidationRule, value: Any, old: Any, path: str) -> None:
-        variables = {"self": value, "oldSelf": _optional(rule, old)}
+    def _evaluate(self, rule: ValidationRule, value: Any, old: Any, path: str) -> None:
+        variables = {"self": value, "oldSelf": _old_self(rule, old)}
         try:
-            if _compiled(rule).evaluate(variables) is True:
+            if _compile_rule(rule).evaluate(variables) is True:
                 return
             why = _failure_message(rule, variables)
         except EvaluationFailed as error:
@@ -119,47 +119,47 @@ class _Judge:
                 self._errors.invalid(item_path, _shown_value(value), why)
 
 
-def _children(where: SchemaRules, value: Any, old: Any, path: str) -> Iterator[tuple[SchemaRules, Any, Any, str]]:
-    """Yield (part with rules, value, previous value, path) for everything directly below ``value``."""
+def _children(rules: SchemaRules, value: Any, old: Any, path: str) -> Iterator[tuple[SchemaRules, Any, Any, str]]:
+    """Yield (rules, value, previous value, path) for each direct child of ``value`` that has rules."""
     if isinstance(value, dict):
         before = old if isinstance(old, dict) else {}
-        for name, below in where.fields.items():
+        for name, child in rules.fields.items():
             key = escaped(name)
             if key in value:
-                yield below, value[key], before.get(key, NEW), f"{path}.{name}"
-        if where.values is not None:
+                yield child, value[key], before.get(key, NEW), f"{path}.{name}"
+        if rules.values is not None:
             for name, item in value.items():
-                yield where.values, item, before.get(name, NEW), f"{path}.{name}"
-    elif isinstance(value, list) and where.items is not None:
-        told_apart = where.schema.list_type == "map" and isinstance(old, list)
-        items_before = {_key(where.schema, item): item for item in old} if told_apart else {}
+                yield rules.values, item, before.get(name, NEW), f"{path}.{name}"
+    elif isinstance(value, list) and rules.items is not None:
+        is_correlatable = rules.schema.list_type == "map" and isinstance(old, list)
+        items_before = {_key(rules.schema, item): item for item in old} if is_correlatable else {}
         for index, item in enumerate(value):
-            yield where.items, item, items_before.get(_key(where.schema, item), NEW), f"{path}[{index}]"
+            yield rules.items, item, items_before.get(_key(rules.schema, item), NEW), f"{path}[{index}]"
 
 
 def _key(schema: JSONSchemaProps, item: dict[str, Any]) -> tuple[Any, ...]:
     return tuple(item.get(escaped(name)) for name in schema.list_map_keys)
 
 
-def _optional(rule: ValidationRule, old: Any) -> Any:
-    """Return the previous value as the rule expects it."""
+def _old_self(rule: ValidationRule, old: Any) -> Any:
+    """Return the value of ``oldSelf``, wrapped in an Optional if the rule sets optionalOldSelf."""
     if rule.optional_old_self:
         return NONE if old is NEW else Optional(old)
     return None if old is NEW else old
 
 
-def _compiled(rule: ValidationRule) -> Expression:
+def _compile_rule(rule: ValidationRule) -> Expression:
     return compile_expression(rule.rule, VARIABLES)
 
 
-def _message(rule: ValidationRule) -> Expression:
+def _compile_message(rule: ValidationRule) -> Expression:
     return compile_expression(rule.message_expression or "", VARIABLES)
 
 
 def _failure_message(rule: ValidationRule, variables: dict[str, Any]) -> str:
     if rule.message_expression:
         try:
-            message = _message(rule).evaluate(variables)
+            message = _compile_message(rule).evaluate(variables)
         except EvaluationFailed:
             message = ""
         if isinstance(message, str) and message.strip() and "\n" not in message:
@@ -168,7 +168,7 @@ def _failure_message(rule: ValidationRule, variables: dict[str, Any]) -> str:
 
 
 def _without_metadata(value: dict[str, Any]) -> dict[str, Any]:
-    """Return the object with only the names in its metadata: rules may not depend on anything else there."""
+    """Return the object with its metadata reduced to name and generateName, the only fields rules may use."""
     metadata = value.get("metadata") or {}
     return {**value, "metadata": {name: metadata[name] for name in ("name", "generateName") if name in metadata}}
 
@@ -179,14 +179,14 @@ def _shown_value(value: Any) -> Any:
     return "object" if isinstance(value, dict) else "array" if isinstance(value, list) else value
 
 
-_KINDS_KEPT = 256
+_CACHE_SIZE = 256
 
 
 def validate_custom(kind: CustomKind, old: CustomObject | None, new: CustomObject, pause: Pause) -> tuple[Cause, ...]:
-    """Return a cause for everything that is wrong with an object of a custom kind.
+    """Return all validation errors of a custom object.
 
-    ``old`` is the object that ``new`` replaces, if any; both must be pruned and have their defaults. ``pause`` is
-    passed on to ``check_rules``. Rules are evaluated only for an object whose fields all have the right types.
+    ``old`` is the object that ``new`` replaces, if any. Both must already be pruned and defaulted. ``pause`` is passed
+    to ``check_rules``. CEL rules are evaluated only if the object has no other errors.
     """
     errors = FieldErrors()
     if old is not None:
@@ -194,10 +194,10 @@ def validate_custom(kind: CustomKind, old: CustomObject | None, new: CustomObjec
     errors.include(new_errors(partial(_metadata_errors, kind), new, () if old is None else (old,)))
     value, before = to_json_value(new), to_json_value(old) if old is not None else NEW
     Checker(errors, engine.matches).check(kind.schema, value, "", before, root=True)
-    where = _rules_of_kind(kind)
-    if errors.causes or where is None:
+    rules = _rules_of_kind(kind)
+    if errors.causes or rules is None:
         return errors.causes
-    return check_rules(where, value, before, pause).causes
+    return check_rules(rules, value, before, pause).causes
 
 
 def _metadata_errors(kind: CustomKind, obj: CustomObject) -> tuple[Cause, ...]:
@@ -206,6 +206,6 @@ def _metadata_errors(kind: CustomKind, obj: CustomObject) -> tuple[Cause, ...]:
     return errors.causes
 
 
-@lru_cache(_KINDS_KEPT)
+@lru_cache(_CACHE_SIZE)
 def _rules_of_kind(kind: CustomKind) -> SchemaRules | None:
     return schema_rules(kind.schema)

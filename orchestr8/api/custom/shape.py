@@ -1,7 +1,7 @@
-"""Convert a custom kind's schema to the shapes that built-in kinds have (api/shape.py), for merging objects.
+"""Convert a custom kind's schema to the shapes that built-in kinds use (api/shape.py), for merging objects.
 
-Lists are atomic, sets or maps by x-kubernetes-list-type; what the schema leaves open is free. Source: Kubernetes,
-"Server-Side Apply", section on custom resources.
+x-kubernetes-list-type decides whether a list is atomic, a set or a map. Values that the schema does not constrain are
+free-form. Source: Kubernetes, "Server-Side Apply", section on custom resources.
 """
 
 from __future__ import annotations

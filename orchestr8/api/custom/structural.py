@@ -1,7 +1,7 @@
-"""Check that a schema is structural: each field has one place and one type, so that objects can be pruned and merged.
+"""Check that a schema is structural: each field is declared once with one type, so objects can be pruned and merged.
 
-What stands below allOf, anyOf, oneOf and not may only judge values, never add fields or types.
-Source: Kubernetes, "Specifying a structural schema".
+Schemas under allOf, anyOf, oneOf and not may only validate values and cannot add fields or types. Source: Kubernetes,
+"Specifying a structural schema".
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from orchestr8.api.custom.values import Checker
 from orchestr8.api.field_errors import FieldErrors
 
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
-_NEVER = (
+_FORBIDDEN_FIELDS = (
     "additional_items",
     "definitions",
     "dependencies",
@@ -28,7 +28,7 @@ _NEVER = (
     "schema",
     "unique_items",
 )
-_ONLY_STRUCTURE = [
+_STRUCTURAL_FIELDS = [
     "additional_properties",
     "default",
     "description",
@@ -43,8 +43,8 @@ _ONLY_STRUCTURE = [
     "preserve_unknown_fields",
     "validations",
 ]
-_NOTHING = JSONSchemaProps()
-_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(JSONSchemaProps)}
+_EMPTY_SCHEMA = JSONSchemaProps()
+_JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(JSONSchemaProps)}
 
 
 def check_schema(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> None:
@@ -60,7 +60,7 @@ def check_schema(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> Non
 
 
 def find(schema: JSONSchemaProps, fields: tuple[str, ...]) -> JSONSchemaProps | None:
-    """Return the schema of the field that these names lead to, or None."""
+    """Return the schema of the field at this path, or None."""
     field_schema: JSONSchemaProps | None = schema
     for name in fields:
         field_schema = schema_of_field(field_schema, name) if field_schema is not None else None
@@ -68,13 +68,13 @@ def find(schema: JSONSchemaProps, fields: tuple[str, ...]) -> JSONSchemaProps | 
 
 
 def _check(errors: FieldErrors, schema: JSONSchemaProps, path: str, *, correlated: bool) -> None:
-    """Check a schema and everything below it.
+    """Check a schema and all its subschemas.
 
-    ``correlated`` says whether a value here can be matched with its older self, which rules about changes need.
+    ``correlated`` says whether a value here can be matched with its previous version, which transition rules need.
     """
-    for name in _NEVER:
+    for name in _FORBIDDEN_FIELDS:
         if getattr(schema, name):
-            errors.forbidden(f"{path}.{_NAMES[name]}", "is not allowed in a structural schema")
+            errors.forbidden(f"{path}.{_JSON_NAMES[name]}", "is not allowed in a structural schema")
     _check_type(errors, schema, path)
     _check_list(errors, schema, path)
     if schema.pattern and (problem := engine.pattern_problem(schema.pattern)):
@@ -84,7 +84,7 @@ def _check(errors: FieldErrors, schema: JSONSchemaProps, path: str, *, correlate
     _check_rules(errors, schema, path, correlated)
     for field in ("all_of", "any_of", "one_of"):
         for index, each in enumerate(getattr(schema, field)):
-            _check_validation_only(errors, each, schema, f"{path}.{_NAMES[field]}[{index}]")
+            _check_validation_only(errors, each, schema, f"{path}.{_JSON_NAMES[field]}[{index}]")
     if schema.not_ is not None:
         _check_validation_only(errors, schema.not_, schema, f"{path}.not")
     for name, each in schema.properties.items():
@@ -123,7 +123,7 @@ def _check_list(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> None
         return
     if not schema.list_map_keys:
         errors.required(field_path, "must not be empty for lists of type map")
-    items = schema.items or _NOTHING
+    items = schema.items or _EMPTY_SCHEMA
     for index, name in enumerate(schema.list_map_keys):
         key_schema = items.properties.get(name)
         if key_schema is None or key_schema.type in ("array", "object"):
@@ -143,26 +143,29 @@ def _check_rules(errors: FieldErrors, schema: JSONSchemaProps, path: str, correl
             errors.invalid(
                 f"{item_path}.rule",
                 rule.rule,
-                "oldSelf cannot be used here: older items of such a list cannot be told apart",
+                "oldSelf cannot be used here: items of this list cannot be matched with their previous values",
             )
         errors.one_of(f"{item_path}.reason", rule.reason, REASONS)
 
 
 def _check_validation_only(errors: FieldErrors, schema: JSONSchemaProps, outside: JSONSchemaProps, path: str) -> None:
-    """Check a schema below allOf and the like, which may neither define structure nor add fields."""
-    for name in _ONLY_STRUCTURE:
+    """Check a subschema of allOf, anyOf, oneOf or not, which may not define structure or add fields."""
+    for name in _STRUCTURAL_FIELDS:
         if getattr(schema, name) and not (name == "type" and outside.int_or_string):
-            errors.forbidden(f"{path}.{_NAMES[name]}", "must be empty to be structural")
+            errors.forbidden(f"{path}.{_JSON_NAMES[name]}", "must be empty to be structural")
     for name, each in schema.properties.items():
         outer_field = schema_of_field(outside, name)
         if outer_field is None and not outside.preserve_unknown_fields:
-            errors.required(f"{path}.properties[{name}]", "must be specified outside as well to be structural")
-        _check_validation_only(errors, each, outer_field or _NOTHING, f"{path}.properties[{name}]")
+            errors.required(
+                f"{path}.properties[{name}]",
+                "must also be specified outside allOf, anyOf, oneOf and not to be structural",
+            )
+        _check_validation_only(errors, each, outer_field or _EMPTY_SCHEMA, f"{path}.properties[{name}]")
     if schema.items is not None:
-        _check_validation_only(errors, schema.items, outside.items or _NOTHING, f"{path}.items")
+        _check_validation_only(errors, schema.items, outside.items or _EMPTY_SCHEMA, f"{path}.items")
     for field in ("all_of", "any_of", "one_of"):
         for index, each in enumerate(getattr(schema, field)):
-            _check_validation_only(errors, each, outside, f"{path}.{_NAMES[field]}[{index}]")
+            _check_validation_only(errors, each, outside, f"{path}.{_JSON_NAMES[field]}[{index}]")
     if schema.not_ is not None:
         _check_validation_only(errors, schema.not_, outside, f"{path}.not")
 

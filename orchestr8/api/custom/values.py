@@ -1,9 +1,8 @@
-"""Validate a value by its schema and collect every error, not only the first.
+"""Validate a value against its schema and collect all errors.
 
-``old`` is what stood at the same place before: a value that did not change is not judged again, so that an object stays
-usable when its schema got stricter. Patterns are RE2, evaluated by ``matches``, which takes linear time whatever the
-text. Rules in the Common Expression Language are in ``api/cel/``.
-Source: the Kubernetes API reference (JSONSchemaProps) and "Validation ratcheting".
+``old`` is the previous value at the same position. Unchanged values are not validated again, so an object stays
+writable after its schema becomes stricter. Patterns are RE2 and are evaluated by ``matches`` in linear time. CEL rules
+are evaluated in rules.py. Source: the Kubernetes API reference (JSONSchemaProps) and "Validation ratcheting".
 """
 
 from __future__ import annotations
@@ -29,20 +28,20 @@ _UUID = re.compile(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}")
 _DURATION = re.compile(r"[-+]?(0|([0-9]+(\.[0-9]*)?(ns|us|µs|ms|s|m|h))+)")
 _DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(\.\d+)?([Zz]|[-+]\d\d:\d\d)")
 _EMAIL = re.compile(r"[^@\s]{1,64}@[^@\s]{1,255}")
-_SHORT = 2_048  # a longer text is none of these
+_MAX_FORMAT_CHARS = 2_048  # longer strings cannot match any of these formats
 
 
 def fits_format(name: str, text: str) -> bool:
-    check = _TEXTS.get(name)
-    return check is None or ((check is _byte or len(text) <= _SHORT) and check(text))
+    check = _STRING_FORMATS.get(name)
+    return check is None or ((check is _is_base64 or len(text) <= _MAX_FORMAT_CHARS) and check(text))
 
 
 def format_bounds(name: str) -> tuple[int, int] | None:
-    """Return the smallest and the largest whole number of a format, or None."""
-    return _NUMBERS.get(name)
+    """Return the minimum and maximum of an integer format, or None."""
+    return _INTEGER_BOUNDS.get(name)
 
 
-def _byte(text: str) -> bool:
+def _is_base64(text: str) -> bool:
     try:
         base64.b64decode(text, validate=True)
     except binascii.Error:
@@ -50,7 +49,7 @@ def _byte(text: str) -> bool:
     return True
 
 
-def _date(text: str) -> bool:
+def _is_date(text: str) -> bool:
     try:
         dt.date.fromisoformat(text)
     except ValueError:
@@ -58,8 +57,8 @@ def _date(text: str) -> bool:
     return len(text) == 10
 
 
-def _date_time(text: str) -> bool:
-    return _DATE_TIME.fullmatch(text) is not None and _date(text[:10]) and text[11:19] < "24:00:00"
+def _is_date_time(text: str) -> bool:
+    return _DATE_TIME.fullmatch(text) is not None and _is_date(text[:10]) and text[11:19] < "24:00:00"
 
 
 def _is_address(version: int) -> Callable[[str], bool]:
@@ -72,7 +71,7 @@ def _is_address(version: int) -> Callable[[str], bool]:
     return check
 
 
-def _uri(text: str) -> bool:
+def _is_uri(text: str) -> bool:
     try:
         return bool(urlsplit(text).scheme)
     except ValueError:
@@ -83,37 +82,37 @@ def _full_match(pattern: re.Pattern[str]) -> Callable[[str], bool]:
     return lambda text: pattern.fullmatch(text) is not None
 
 
-_TEXTS: dict[str, Callable[[str], bool]] = {
-    "byte": _byte,
+_STRING_FORMATS: dict[str, Callable[[str], bool]] = {
+    "byte": _is_base64,
     "cidr": lambda text: "/" in text and not syntax.network(text),
-    "date": _date,
-    "date-time": _date_time,
-    "datetime": _date_time,
+    "date": _is_date,
+    "date-time": _is_date_time,
+    "datetime": _is_date_time,
     "duration": _full_match(_DURATION),
     "email": _full_match(_EMAIL),
     "hostname": lambda text: not syntax.subdomain(text.lower()),
     "ipv4": _is_address(4),
     "ipv6": _is_address(6),
     "mac": _full_match(_MAC),
-    "uri": _uri,
+    "uri": _is_uri,
     "uuid": _full_match(_UUID),
 }
-_NUMBERS = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
+_INTEGER_BOUNDS = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 Matches = Callable[[str, str], bool]  # (pattern, text)
-NEW: Any = msgspec.UNSET  # for ``old``: nothing stood there
+NEW: Any = msgspec.UNSET  # value of ``old`` when there was no previous value
 
 
 class Checker:
-    """Collect what is wrong with values, given their schemas."""
+    """Validates values against their schemas and collects the errors."""
 
     def __init__(self, errors: FieldErrors, matches: Matches) -> None:
         self._errors = errors
         self._matches = matches
 
     def check(self, schema: JSONSchemaProps, value: Any, path: str, old: Any = NEW, *, root: bool = False) -> None:
-        """Check a value and everything in it.
+        """Check a value recursively.
 
-        With ``root`` it is a whole object, whose metadata is checked elsewhere.
+        If ``root`` is set, the value is a whole object, whose metadata is checked elsewhere.
         """
         if old is not NEW and same(old, value):
             return
@@ -123,26 +122,26 @@ class Checker:
             return
         if not self._has_type(schema, value, path):
             return
-        self._enumerated(schema, value, path)
+        self._check_enum(schema, value, path)
         match value:
             case str():
-                self._text(schema, value, path)
+                self._check_string(schema, value, path)
             case int() | float() if not isinstance(value, bool):
-                self._number(schema, value, path)
+                self._check_number(schema, value, path)
             case list():
-                self._list(schema, value, path, old)
+                self._check_list(schema, value, path, old)
             case dict():
-                self._object(schema, value, path, old, root or bool(schema.embedded_resource))
-        self._combined(schema, value, path)
+                self._check_object(schema, value, path, old, root or bool(schema.embedded_resource))
+        self._check_combinators(schema, value, path)
 
-    def _fits(self, schema: JSONSchemaProps, value: Any) -> bool:
+    def _is_valid(self, schema: JSONSchemaProps, value: Any) -> bool:
         errors = FieldErrors()
         Checker(errors, self._matches).check(schema, value, "")
         return not errors.causes
 
     def _has_type(self, schema: JSONSchemaProps, value: Any, path: str) -> bool:
         if schema.int_or_string:
-            expected, fits = "integer or string", isinstance(value, str) or _is_whole(value)
+            expected, fits = "integer or string", isinstance(value, str) or _is_integer(value)
         else:
             expected = schema.type or ""
             fits = expected not in _TYPES or _TYPES[expected](value)
@@ -150,11 +149,11 @@ class Checker:
             self._errors.invalid(path, value, f"must be of type {expected}")
         return fits
 
-    def _enumerated(self, schema: JSONSchemaProps, value: Any, path: str) -> None:
+    def _check_enum(self, schema: JSONSchemaProps, value: Any, path: str) -> None:
         if schema.enum and not any(same(choice, value) for choice in schema.enum):
             self._errors.not_supported(path, value, [str(choice) for choice in schema.enum])
 
-    def _text(self, schema: JSONSchemaProps, value: str, path: str) -> None:
+    def _check_string(self, schema: JSONSchemaProps, value: str, path: str) -> None:
         if schema.max_length is not None and len(value) > schema.max_length:
             self._errors.too_long(path, schema.max_length)
         elif schema.pattern and not self._matches(schema.pattern, value):
@@ -164,22 +163,22 @@ class Checker:
         if schema.format and not fits_format(schema.format, value):
             self._errors.invalid(path, value, f"must be of type {schema.format}")
 
-    def _number(self, schema: JSONSchemaProps, value: float, path: str) -> None:
+    def _check_number(self, schema: JSONSchemaProps, value: float, path: str) -> None:
         least, most = schema.minimum, schema.maximum
         if least is not None and (value < least or (schema.exclusive_minimum and value == least)):
-            words = "greater than" if schema.exclusive_minimum else "greater than or equal to"
-            self._errors.invalid(path, value, f"should be {words} {least:g}")
+            comparison = "greater than" if schema.exclusive_minimum else "greater than or equal to"
+            self._errors.invalid(path, value, f"should be {comparison} {least:g}")
         if most is not None and (value > most or (schema.exclusive_maximum and value == most)):
-            words = "less than" if schema.exclusive_maximum else "less than or equal to"
-            self._errors.invalid(path, value, f"should be {words} {most:g}")
-        if schema.multiple_of and not _is_whole(round(value / schema.multiple_of, 9)):
+            comparison = "less than" if schema.exclusive_maximum else "less than or equal to"
+            self._errors.invalid(path, value, f"should be {comparison} {most:g}")
+        if schema.multiple_of and not _is_integer(round(value / schema.multiple_of, 9)):
             self._errors.invalid(path, value, f"should be a multiple of {schema.multiple_of:g}")
         bounds = format_bounds(schema.format or "int64") if isinstance(value, int) else None
         if bounds is not None and not bounds[0] <= value <= bounds[1]:
             self._errors.invalid(path, value, f"must be of type {schema.format or 'int64'}")
 
-    def _list(self, schema: JSONSchemaProps, value: list[Any], path: str, old: Any) -> None:
-        self._count(path, len(value), "items", schema.min_items, schema.max_items)
+    def _check_list(self, schema: JSONSchemaProps, value: list[Any], path: str, old: Any) -> None:
+        self._check_count(path, len(value), "items", schema.min_items, schema.max_items)
         before = _by_key(schema, old) if isinstance(old, list) else {}
         if schema.items is not None:
             for index, item in enumerate(value):
@@ -192,8 +191,8 @@ class Checker:
                     self._errors.duplicate(f"{path}[{index}]", _identity(schema, item))
                 keys.add(key)
 
-    def _object(self, schema: JSONSchemaProps, value: dict[str, Any], path: str, old: Any, root: bool) -> None:
-        self._count(path, len(value), "properties", schema.min_properties, schema.max_properties)
+    def _check_object(self, schema: JSONSchemaProps, value: dict[str, Any], path: str, old: Any, root: bool) -> None:
+        self._check_count(path, len(value), "properties", schema.min_properties, schema.max_properties)
         before = old if isinstance(old, dict) else {}
         for name in schema.required:
             if name not in value:
@@ -209,17 +208,17 @@ class Checker:
             elif field_schema is None and schema.additional_properties is False:
                 self._errors.forbidden(_join(path, name), "no other fields are allowed here")
 
-    def _combined(self, schema: JSONSchemaProps, value: Any, path: str) -> None:
+    def _check_combinators(self, schema: JSONSchemaProps, value: Any, path: str) -> None:
         for each in schema.all_of:
             self.check(each, value, path)
-        if schema.any_of and not any(self._fits(each, value) for each in schema.any_of):
+        if schema.any_of and not any(self._is_valid(each, value) for each in schema.any_of):
             self._errors.invalid(path, value, "must validate at least one schema (anyOf)")
-        if schema.one_of and sum(self._fits(each, value) for each in schema.one_of) != 1:
+        if schema.one_of and sum(self._is_valid(each, value) for each in schema.one_of) != 1:
             self._errors.invalid(path, value, "must validate one and only one schema (oneOf)")
-        if schema.not_ is not None and self._fits(schema.not_, value):
+        if schema.not_ is not None and self._is_valid(schema.not_, value):
             self._errors.invalid(path, value, "must not validate the schema (not)")
 
-    def _count(self, path: str, count: int, what: str, least: int | None, most: int | None) -> None:
+    def _check_count(self, path: str, count: int, what: str, least: int | None, most: int | None) -> None:
         if least is not None and count < least:
             self._errors.invalid(path, count, f"should have at least {least} {what}")
         if most is not None and count > most:
@@ -232,7 +231,7 @@ def same(one: Any, other: Any) -> bool:
 
 
 def key_of(schema: JSONSchemaProps, item: Any) -> Any:
-    """Return a hashable key that tells an item of a set or map list from the others."""
+    """Return a hashable key that identifies an item of a set or map list."""
     return canonical.encode(_identity(schema, item))
 
 
@@ -243,18 +242,18 @@ def _identity(schema: JSONSchemaProps, item: Any) -> Any:
 
 
 def _by_key(schema: JSONSchemaProps, items: list[Any]) -> dict[Any, Any]:
-    """Index the items of a map list by their keys. Items of other lists cannot be matched with older ones."""
+    """Index the items of a map list by key. Items of other lists cannot be matched with previous values."""
     return {key_of(schema, item): item for item in items} if schema.list_type == "map" else {}
 
 
-def _is_whole(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return not isinstance(value, bool) and (isinstance(value, int) or (isinstance(value, float) and value.is_integer()))
 
 
 _TYPES: dict[str, Callable[[Any], bool]] = {
     "array": lambda value: isinstance(value, list),
     "boolean": lambda value: isinstance(value, bool),
-    "integer": _is_whole,
+    "integer": _is_integer,
     "number": lambda value: isinstance(value, int | float) and not isinstance(value, bool),
     "object": lambda value: isinstance(value, dict),
     "string": lambda value: isinstance(value, str),

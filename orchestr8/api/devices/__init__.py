@@ -1,1 +1,1 @@
-"""Define the kinds by which devices are published, claimed and allocated."""
+"""Dynamic Resource Allocation: the kinds for publishing, claiming and allocating devices."""

@@ -1,4 +1,4 @@
-"""Complete, check and show DeviceClasses, ResourceClaims and their templates, and describe their kinds."""
+"""Defaults, validation and table columns for DeviceClass, ResourceClaim and ResourceClaimTemplate."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.metadata_rules import check_annotations, check_labels
 from orchestr8.errors import BadRequest
 
-_ITEMS = 32  # of requests, selectors, constraints, settings and allocated devices
-_USERS = 256
-_TEXT_BYTES = 10 * 1024  # of an expression, and of a driver's settings
+_MAX_ITEMS = 32  # limit for requests, selectors, constraints, configurations and allocated devices
+_MAX_CONSUMERS = 256
+_TEXT_BYTES = 10 * 1024  # limit for an expression and for a driver's parameters
 
-Wish = TypeVar("Wish", ExactDeviceRequest, DeviceSubRequest)
+R = TypeVar("R", ExactDeviceRequest, DeviceSubRequest)
 
 
 def default_claim(claim: ResourceClaim) -> ResourceClaim:
@@ -60,24 +60,24 @@ def _default_spec(spec: ResourceClaimSpec) -> ResourceClaimSpec:
     requests = tuple(
         change(
             request,
-            exactly=request.exactly and _default_wish(request.exactly),
-            first_available=tuple(map(_default_wish, request.first_available)),
+            exactly=request.exactly and _default_request(request.exactly),
+            first_available=tuple(map(_default_request, request.first_available)),
         )
         for request in spec.devices.requests
     )
     return change(spec, devices=change(spec.devices, requests=requests))
 
 
-def _default_wish(wish: Wish) -> Wish:
-    wish = fill(wish, allocation_mode="ExactCount")
-    wish = fill(wish, count=1) if wish.allocation_mode == "ExactCount" else wish
-    return change(wish, tolerations=tuple(fill(each, operator="Equal") for each in wish.tolerations))
+def _default_request(request: R) -> R:
+    request = fill(request, allocation_mode="ExactCount")
+    request = fill(request, count=1) if request.allocation_mode == "ExactCount" else request
+    return change(request, tolerations=tuple(fill(each, operator="Equal") for each in request.tolerations))
 
 
 def check_class(errors: FieldErrors, device_class: DeviceClass) -> None:
     spec = device_class.spec
     _check_selectors(errors, "spec.selectors", spec.selectors)
-    for path, config in numbered(errors, "spec.config", spec.config, _ITEMS):
+    for path, config in numbered(errors, "spec.config", spec.config, _MAX_ITEMS):
         _check_opaque(errors, f"{path}.opaque", config.opaque)
     name = spec.extended_resource_name
     if name is not None and (not quantity.is_extended(name) or syntax.qualified_name(name)):
@@ -85,7 +85,7 @@ def check_class(errors: FieldErrors, device_class: DeviceClass) -> None:
 
 
 def _check_selectors(errors: FieldErrors, path: str, device_selectors: tuple[DeviceSelector, ...]) -> None:
-    for item_path, selector in numbered(errors, path, device_selectors, _ITEMS):
+    for item_path, selector in numbered(errors, path, device_selectors, _MAX_ITEMS):
         if selector.cel is None:
             errors.required(f"{item_path}.cel")
         elif not selector.cel.expression:
@@ -121,9 +121,9 @@ def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
     _check_devices(errors, "spec.devices", claim.spec.devices)
     status = claim.status
     uids: set[str] = set()
-    for path, user in numbered(errors, "status.reservedFor", status.reserved_for, _USERS):
-        check_unique(errors, path, user.uid, uids)
-        for field, value in (("resource", user.resource), ("name", user.name), ("uid", user.uid)):
+    for path, consumer in numbered(errors, "status.reservedFor", status.reserved_for, _MAX_CONSUMERS):
+        check_unique(errors, path, consumer.uid, uids)
+        for field, value in (("resource", consumer.resource), ("name", consumer.name), ("uid", consumer.uid)):
             if not value:
                 errors.required(f"{path}.{field}")
     if status.allocation is not None:
@@ -141,12 +141,12 @@ def check_claim(errors: FieldErrors, claim: ResourceClaim) -> None:
 
 
 def _check_allocation(errors: FieldErrors, allocation: AllocationResult, requests: Collection[str]) -> None:
-    for path, result in numbered(errors, "status.allocation.devices.results", allocation.devices.results, _ITEMS):
+    for path, result in numbered(errors, "status.allocation.devices.results", allocation.devices.results, _MAX_ITEMS):
         _check_request_name(errors, f"{path}.request", result.request, requests)
         check_text(errors, f"{path}.driver", result.driver, driver_name)
         check_text(errors, f"{path}.pool", result.pool, pool_name)
         check_text(errors, f"{path}.device", result.device, syntax.label)
-    for path, config in numbered(errors, "status.allocation.devices.config", allocation.devices.config, 2 * _ITEMS):
+    for path, config in numbered(errors, "status.allocation.devices.config", allocation.devices.config, 2 * _MAX_ITEMS):
         errors.one_of(f"{path}.source", config.source, ("FromClaim", "FromClass"), optional=False)
         _check_opaque(errors, f"{path}.opaque", config.opaque)
 
@@ -172,12 +172,12 @@ def check_template_update(errors: FieldErrors, old: ResourceClaimTemplate, new: 
 
 def _check_devices(errors: FieldErrors, path: str, claim: DeviceClaim) -> None:
     seen: set[str] = set()
-    for item_path, request in numbered(errors, f"{path}.requests", claim.requests, _ITEMS):
+    for item_path, request in numbered(errors, f"{path}.requests", claim.requests, _MAX_ITEMS):
         check_unique(errors, item_path, request.name, seen)
         _check_request(errors, item_path, request)
     names = _request_names(claim)
-    for item_path, constraint in numbered(errors, f"{path}.constraints", claim.constraints, _ITEMS):
-        for name_path, name in numbered(errors, f"{item_path}.requests", constraint.requests, _ITEMS):
+    for item_path, constraint in numbered(errors, f"{path}.constraints", claim.constraints, _MAX_ITEMS):
+        for name_path, name in numbered(errors, f"{item_path}.requests", constraint.requests, _MAX_ITEMS):
             _check_request_name(errors, name_path, name, names)
         if constraint.distinct_attribute is None:
             check_text(errors, f"{item_path}.matchAttribute", constraint.match_attribute, full_attribute_name)
@@ -185,15 +185,17 @@ def _check_devices(errors: FieldErrors, path: str, claim: DeviceClaim) -> None:
             check_text(errors, f"{item_path}.distinctAttribute", constraint.distinct_attribute, full_attribute_name)
         else:
             errors.forbidden(item_path, "only one of matchAttribute and distinctAttribute may be set")
-    for item_path, config in numbered(errors, f"{path}.config", claim.config, _ITEMS):
-        for name_path, name in numbered(errors, f"{item_path}.requests", config.requests, _ITEMS):
+    for item_path, config in numbered(errors, f"{path}.config", claim.config, _MAX_ITEMS):
+        for name_path, name in numbered(errors, f"{item_path}.requests", config.requests, _MAX_ITEMS):
             _check_request_name(errors, name_path, name, names)
         _check_opaque(errors, f"{item_path}.opaque", config.opaque)
 
 
 def _request_names(claim: DeviceClaim) -> set[str]:
-    ways = {f"{request.name}/{way.name}" for request in claim.requests for way in request.first_available}
-    return ways | {request.name for request in claim.requests}
+    subrequests = {
+        f"{request.name}/{subrequest.name}" for request in claim.requests for subrequest in request.first_available
+    }
+    return subrequests | {request.name for request in claim.requests}
 
 
 def _check_request_name(errors: FieldErrors, path: str, name: str, names: Collection[str]) -> None:
@@ -208,24 +210,24 @@ def _check_request(errors: FieldErrors, path: str, request: DeviceRequest) -> No
     if (request.exactly is not None) == bool(request.first_available):
         errors.required(path, "exactly one of `exactly` or `firstAvailable` is required")
     if request.exactly is not None:
-        _check_wish(errors, f"{path}.exactly", request.exactly)
+        _check_request_details(errors, f"{path}.exactly", request.exactly)
     seen: set[str] = set()
-    for item_path, way in numbered(errors, f"{path}.firstAvailable", request.first_available, 8):
-        check_text(errors, f"{item_path}.name", way.name, syntax.label)
-        check_unique(errors, item_path, way.name, seen)
-        _check_wish(errors, item_path, way)
+    for item_path, subrequest in numbered(errors, f"{path}.firstAvailable", request.first_available, 8):
+        check_text(errors, f"{item_path}.name", subrequest.name, syntax.label)
+        check_unique(errors, item_path, subrequest.name, seen)
+        _check_request_details(errors, item_path, subrequest)
 
 
-def _check_wish(errors: FieldErrors, path: str, wish: ExactDeviceRequest | DeviceSubRequest) -> None:
-    check_text(errors, f"{path}.deviceClassName", wish.device_class_name, syntax.subdomain)
-    _check_selectors(errors, f"{path}.selectors", wish.selectors)
-    errors.one_of(f"{path}.allocationMode", wish.allocation_mode, ("All", "ExactCount"))
-    if wish.allocation_mode == "All" and wish.count is not None:
-        errors.invalid(f"{path}.count", wish.count, "must not be specified when allocationMode is 'All'")
-    errors.at_least(f"{path}.count", wish.count, 1)
-    for name, amount in (wish.capacity.requests if wish.capacity is not None else {}).items():
+def _check_request_details(errors: FieldErrors, path: str, request: ExactDeviceRequest | DeviceSubRequest) -> None:
+    check_text(errors, f"{path}.deviceClassName", request.device_class_name, syntax.subdomain)
+    _check_selectors(errors, f"{path}.selectors", request.selectors)
+    errors.one_of(f"{path}.allocationMode", request.allocation_mode, ("All", "ExactCount"))
+    if request.allocation_mode == "All" and request.count is not None:
+        errors.invalid(f"{path}.count", request.count, "must not be specified when allocationMode is 'All'")
+    errors.at_least(f"{path}.count", request.count, 1)
+    for name, amount in (request.capacity.requests if request.capacity is not None else {}).items():
         check_amount(errors, f"{path}.capacity.requests[{name}]", amount)
-    for item_path, toleration in numbered(errors, f"{path}.tolerations", wish.tolerations, 16):
+    for item_path, toleration in numbered(errors, f"{path}.tolerations", request.tolerations, 16):
         _check_toleration(errors, item_path, toleration)
 
 
@@ -244,7 +246,7 @@ def _claim_row(claim: ResourceClaim, now: dt.datetime) -> list[Cell]:
         ("allocated", claim.status.allocation is not None),
         ("reserved", bool(claim.status.reserved_for)),
     )
-    state = ",".join(name for name, holds in states if holds) or "pending"
+    state = ",".join(name for name, applies in states if applies) or "pending"
     return [claim.metadata.name, state, age(claim.metadata.creation_timestamp, now)]
 
 

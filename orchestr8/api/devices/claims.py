@@ -1,4 +1,4 @@
-"""Define how devices are asked for: DeviceClass, ResourceClaim with its allocation, and ResourceClaimTemplate.
+"""Kinds for requesting devices: DeviceClass, ResourceClaim with its allocation, and ResourceClaimTemplate.
 
 Source: the Kubernetes API reference, resource.k8s.io/v1.
 """
@@ -17,7 +17,7 @@ CLAIM_DEVICES_MAX = 32
 class CELDeviceSelector(ApiStruct, frozen=True, kw_only=True):
     """A CELDeviceSelector selects the devices for which an expression is true."""
 
-    expression: Annotated[str, about("An expression over device.driver, device.attributes and device.capacity.")] = (
+    expression: Annotated[str, about("CEL expression over device.driver, device.attributes and device.capacity.")] = (
         always("")
     )
 
@@ -25,14 +25,14 @@ class CELDeviceSelector(ApiStruct, frozen=True, kw_only=True):
 class DeviceSelector(ApiStruct, frozen=True, kw_only=True):
     """A DeviceSelector selects devices."""
 
-    cel: Annotated[CELDeviceSelector | None, about("Selects by an expression.")] = None
+    cel: Annotated[CELDeviceSelector | None, about("Selects devices with a CEL expression.")] = None
 
 
 class OpaqueDeviceConfiguration(ApiStruct, frozen=True, kw_only=True):
     """An OpaqueDeviceConfiguration holds settings that only a driver understands."""
 
     driver: Annotated[str, about("Name of the driver.")] = always("")
-    parameters: Annotated[Any, about("The settings: an object of at most 10 KiB.")] = None
+    parameters: Annotated[Any, about("Driver-specific settings: a JSON object of at most 10 KiB.")] = None
 
 
 class DeviceClassConfiguration(ApiStruct, frozen=True, kw_only=True):
@@ -42,135 +42,141 @@ class DeviceClassConfiguration(ApiStruct, frozen=True, kw_only=True):
 
 
 class DeviceClassSpec(ApiStruct, frozen=True, kw_only=True):
-    """DeviceClassSpec says which devices belong to a class."""
+    """DeviceClassSpec describes which devices belong to a class."""
 
-    config: Annotated[tuple[DeviceClassConfiguration, ...], about("Settings for their drivers.")] = ()
+    config: Annotated[
+        tuple[DeviceClassConfiguration, ...], about("Driver settings for the devices of this class.")
+    ] = ()
     extended_resource_name: Annotated[
-        str | None, about("The extended resource by which pods can ask for them too.")
+        str | None, about("Extended resource name by which pods can also request these devices.")
     ] = None
-    selectors: Annotated[tuple[DeviceSelector, ...], about("A device must match all of these.")] = ()
+    selectors: Annotated[tuple[DeviceSelector, ...], about("Selectors that a device must all match.")] = ()
 
 
 class DeviceClass(Object, frozen=True, kw_only=True):
-    """A DeviceClass names a sort of devices that claims can ask for."""
+    """A DeviceClass defines a category of devices that claims can request."""
 
     api_version: str = always("resource.k8s.io/v1")
     kind: str = always("DeviceClass")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[DeviceClassSpec, about("Desired state.")] = empty(DeviceClassSpec)
 
 
 class CapacityRequirements(ApiStruct, frozen=True, kw_only=True):
     """CapacityRequirements lists how much a request needs of a device's capacities."""
 
-    requests: Annotated[dict[str, Quantity], about("The amounts, by the capacity's name.")] = {}
+    requests: Annotated[dict[str, Quantity], about("Required amounts, by capacity name.")] = {}
 
 
 class DeviceDerivedAttribute(ApiStruct, frozen=True, kw_only=True):
     """A DeviceDerivedAttribute is an attribute that a request computes for each device."""
 
-    expression: Annotated[str, about("The expression that computes it.")] = always("")
-    name: Annotated[str, about("Its name.")] = always("")
+    expression: Annotated[str, about("CEL expression that computes the attribute.")] = always("")
+    name: Annotated[str, about("Name of the attribute.")] = always("")
 
 
 class DeviceToleration(ApiStruct, frozen=True, kw_only=True):
-    """A DeviceToleration lets a request have devices with a matching taint."""
+    """A DeviceToleration allows a request to use devices with a matching taint."""
 
-    effect: Annotated[str | None, about("The effect to tolerate; unset: all.")] = None
-    key: Annotated[str | None, about("Key of the taint; unset, with Exists: all.")] = None
-    operator: Annotated[str | None, about("Equal, the default, or Exists.")] = None
+    effect: Annotated[str | None, about("Taint effect to tolerate. Unset matches all effects.")] = None
+    key: Annotated[str | None, about("Key of the taint. With Exists, unset matches all keys.")] = None
+    operator: Annotated[str | None, about("Equal or Exists. Defaults to Equal.")] = None
     toleration_seconds: Annotated[
-        Int64 | None, about("For how long a NoExecute taint is tolerated; unset: for ever.", zero_matters=True)
+        Int64 | None, about("Seconds for which a NoExecute taint is tolerated. Unset means forever.", zero_matters=True)
     ] = None
-    value: Annotated[str | None, about("Value of the taint, for Equal.")] = None
+    value: Annotated[str | None, about("Value of the taint, if the operator is Equal.")] = None
 
 
 class ExactDeviceRequest(ApiStruct, frozen=True, kw_only=True):
-    """An ExactDeviceRequest asks for devices of one class."""
+    """An ExactDeviceRequest requests devices of one class."""
 
     admin_access: Annotated[
         bool | None,
-        about("Whether the devices are only looked after, so that others can have them too.", zero_matters=True),
+        about("Request administrative access, which leaves the devices available to other claims.", zero_matters=True),
     ] = None
-    allocation_mode: Annotated[str | None, about("ExactCount, the default, or All.")] = None
-    capacity: Annotated[CapacityRequirements | None, about("How much of each device is needed.")] = None
-    count: Annotated[Int64 | None, about("How many devices, for ExactCount; one unless set.")] = None
+    allocation_mode: Annotated[str | None, about("ExactCount or All. Defaults to ExactCount.")] = None
+    capacity: Annotated[CapacityRequirements | None, about("Capacity required from each device.")] = None
+    count: Annotated[Int64 | None, about("Number of devices, for ExactCount. Defaults to 1.")] = None
     derived_attributes: Annotated[
-        tuple[DeviceDerivedAttribute, ...], about("Attributes that are computed for constraints.")
+        tuple[DeviceDerivedAttribute, ...], about("Computed attributes for use in constraints.")
     ] = ()
-    device_class_name: Annotated[str, about("The class.")] = always("")
-    selectors: Annotated[tuple[DeviceSelector, ...], about("A device must match all of these too.")] = ()
-    tolerations: Annotated[tuple[DeviceToleration, ...], about("Taints that the devices may have.")] = ()
+    device_class_name: Annotated[str, about("Name of the DeviceClass.")] = always("")
+    selectors: Annotated[tuple[DeviceSelector, ...], about("Additional selectors that a device must all match.")] = ()
+    tolerations: Annotated[tuple[DeviceToleration, ...], about("Device taints that the request tolerates.")] = ()
 
 
 class DeviceSubRequest(ApiStruct, frozen=True, kw_only=True):
-    """A DeviceSubRequest is one of several ways to fulfil a request."""
+    """A DeviceSubRequest is one alternative for fulfilling a request."""
 
-    allocation_mode: Annotated[str | None, about("ExactCount, the default, or All.")] = None
-    capacity: Annotated[CapacityRequirements | None, about("How much of each device is needed.")] = None
-    count: Annotated[Int64 | None, about("How many devices, for ExactCount; one unless set.")] = None
+    allocation_mode: Annotated[str | None, about("ExactCount or All. Defaults to ExactCount.")] = None
+    capacity: Annotated[CapacityRequirements | None, about("Capacity required from each device.")] = None
+    count: Annotated[Int64 | None, about("Number of devices, for ExactCount. Defaults to 1.")] = None
     derived_attributes: Annotated[
-        tuple[DeviceDerivedAttribute, ...], about("Attributes that are computed for constraints.")
+        tuple[DeviceDerivedAttribute, ...], about("Computed attributes for use in constraints.")
     ] = ()
-    device_class_name: Annotated[str, about("The class.")] = always("")
+    device_class_name: Annotated[str, about("Name of the DeviceClass.")] = always("")
     name: Annotated[str, about("Name, unique in the request.")] = always("")
-    selectors: Annotated[tuple[DeviceSelector, ...], about("A device must match all of these too.")] = ()
-    tolerations: Annotated[tuple[DeviceToleration, ...], about("Taints that the devices may have.")] = ()
+    selectors: Annotated[tuple[DeviceSelector, ...], about("Additional selectors that a device must all match.")] = ()
+    tolerations: Annotated[tuple[DeviceToleration, ...], about("Device taints that the request tolerates.")] = ()
 
 
 class DeviceRequest(ApiStruct, frozen=True, kw_only=True):
-    """A DeviceRequest asks for devices, in one way or in the first possible of several."""
+    """A DeviceRequest requests specific devices, or the first available of several alternatives."""
 
-    exactly: Annotated[ExactDeviceRequest | None, about("The one way.")] = None
-    first_available: Annotated[tuple[DeviceSubRequest, ...], about("The ways, the best first.")] = ()
+    exactly: Annotated[ExactDeviceRequest | None, about("A request without alternatives.")] = None
+    first_available: Annotated[tuple[DeviceSubRequest, ...], about("Alternatives, in order of preference.")] = ()
     name: Annotated[str, about("Name, unique in the claim.")] = always("")
 
 
 class DeviceConstraint(ApiStruct, frozen=True, kw_only=True):
     """A DeviceConstraint relates the devices of several requests to each other."""
 
-    distinct_attribute: Annotated[str | None, about("An attribute in which all must differ.")] = None
-    match_attribute: Annotated[str | None, about("An attribute in which all must agree.")] = None
-    requests: Annotated[tuple[str, ...], about("The requests; unset: all.")] = ()
+    distinct_attribute: Annotated[str | None, about("Attribute whose value must differ between all devices.")] = None
+    match_attribute: Annotated[str | None, about("Attribute whose value must be the same for all devices.")] = None
+    requests: Annotated[tuple[str, ...], about("Requests that this applies to. Defaults to all.")] = ()
 
 
 class DeviceClaimConfiguration(ApiStruct, frozen=True, kw_only=True):
     """A DeviceClaimConfiguration holds settings for the devices of some requests."""
 
     opaque: Annotated[OpaqueDeviceConfiguration | None, about("Settings for one driver.")] = None
-    requests: Annotated[tuple[str, ...], about("The requests; unset: all.")] = ()
+    requests: Annotated[tuple[str, ...], about("Requests that this applies to. Defaults to all.")] = ()
 
 
 class DeviceClaim(ApiStruct, frozen=True, kw_only=True):
     """A DeviceClaim lists the requests of a claim."""
 
     config: Annotated[tuple[DeviceClaimConfiguration, ...], about("Settings for drivers.")] = ()
-    constraints: Annotated[
-        tuple[DeviceConstraint, ...], about("What the devices must have in common, or must not.")
-    ] = ()
+    constraints: Annotated[tuple[DeviceConstraint, ...], about("Constraints on the combination of devices.")] = ()
     requests: Annotated[tuple[DeviceRequest, ...], about("The requests, all of which must be fulfilled.")] = ()
 
 
 class ResourceClaimSpec(ApiStruct, frozen=True, kw_only=True):
-    """ResourceClaimSpec says what is claimed."""
+    """ResourceClaimSpec describes the requested resources."""
 
-    devices: Annotated[DeviceClaim, about("The devices.")] = empty(DeviceClaim)
+    devices: Annotated[DeviceClaim, about("The requested devices.")] = empty(DeviceClaim)
 
 
 class DeviceRequestAllocationResult(ApiStruct, frozen=True, kw_only=True):
     """A DeviceRequestAllocationResult names one allocated device."""
 
-    admin_access: Annotated[bool | None, about("Whether it is only looked after.", zero_matters=True)] = None
+    admin_access: Annotated[
+        bool | None, about("Whether the device is allocated for administrative access.", zero_matters=True)
+    ] = None
     binding_conditions: Annotated[tuple[str, ...], about("Conditions that must be true before a pod is bound.")] = ()
-    binding_failure_conditions: Annotated[tuple[str, ...], about("Conditions that end the wait for those.")] = ()
-    consumed_capacity: Annotated[dict[str, Quantity], about("How much of a shared device is taken.")] = {}
+    binding_failure_conditions: Annotated[
+        tuple[str, ...], about("Conditions that indicate that binding has failed.")
+    ] = ()
+    consumed_capacity: Annotated[
+        dict[str, Quantity], about("Capacity that this allocation uses of a shared device.")
+    ] = {}
     device: Annotated[str, about("Name of the device.")] = always("")
-    driver: Annotated[str, about("Name of its driver.")] = always("")
-    pool: Annotated[str, about("Name of its pool.")] = always("")
-    request: Annotated[str, about("The request that it fulfils.")] = always("")
-    share_id: Annotated[str | None, about("Tells the shares of one device apart.")] = None
+    driver: Annotated[str, about("Name of the device's driver.")] = always("")
+    pool: Annotated[str, about("Name of the device's pool.")] = always("")
+    request: Annotated[str, about("Name of the request that the device fulfils.")] = always("")
+    share_id: Annotated[str | None, about("ID of this share of the device.")] = None
     skip_node_operations: Annotated[
-        tuple[str, ...], about("Calls on the node that the driver does not need.", list_type="set")
+        tuple[str, ...], about("Node operations that the driver does not need.", list_type="set")
     ] = ()
     tolerations: Annotated[tuple[DeviceToleration, ...], about("The tolerations of the request.")] = ()
 
@@ -179,90 +185,93 @@ class DeviceAllocationConfiguration(ApiStruct, frozen=True, kw_only=True):
     """A DeviceAllocationConfiguration holds settings that came from the class or the claim."""
 
     opaque: Annotated[OpaqueDeviceConfiguration | None, about("Settings for one driver.")] = None
-    requests: Annotated[tuple[str, ...], about("The requests; unset: all.")] = ()
+    requests: Annotated[tuple[str, ...], about("Requests that this applies to. Defaults to all.")] = ()
     source: Annotated[str, about("FromClass or FromClaim.")] = always("")
 
 
 class DeviceAllocationResult(ApiStruct, frozen=True, kw_only=True):
     """A DeviceAllocationResult lists the allocated devices."""
 
-    config: Annotated[tuple[DeviceAllocationConfiguration, ...], about("Their settings.")] = ()
-    results: Annotated[tuple[DeviceRequestAllocationResult, ...], about("The devices.")] = ()
+    config: Annotated[tuple[DeviceAllocationConfiguration, ...], about("Driver settings for the devices.")] = ()
+    results: Annotated[tuple[DeviceRequestAllocationResult, ...], about("The allocated devices.")] = ()
 
 
 class AllocationResult(ApiStruct, frozen=True, kw_only=True):
-    """An AllocationResult says what a claim has got, and where."""
+    """An AllocationResult lists the devices allocated to a claim and the nodes that can access them."""
 
-    allocation_timestamp: Annotated[Time | None, about("When it was allocated.")] = None
-    devices: Annotated[DeviceAllocationResult, about("The devices.")] = empty(DeviceAllocationResult)
-    node_selector: Annotated[NodeSelector | None, about("The nodes that reach them; unset: all.")] = None
+    allocation_timestamp: Annotated[Time | None, about("Time of the allocation.")] = None
+    devices: Annotated[DeviceAllocationResult, about("The allocated devices.")] = empty(DeviceAllocationResult)
+    node_selector: Annotated[
+        NodeSelector | None, about("Nodes that can access the devices. Unset means all nodes.")
+    ] = None
 
 
 class NetworkDeviceData(ApiStruct, frozen=True, kw_only=True):
     """NetworkDeviceData describes a network device in use."""
 
-    hardware_address: Annotated[str | None, about("Its hardware address.")] = None
-    interface_name: Annotated[str | None, about("Name of its interface.")] = None
-    ips: Annotated[tuple[str, ...], about("Its addresses, each with its prefix length.")] = ()
+    hardware_address: Annotated[str | None, about("Hardware (MAC) address of the device.")] = None
+    interface_name: Annotated[str | None, about("Name of the network interface.")] = None
+    ips: Annotated[tuple[str, ...], about("IP addresses of the device, in CIDR notation.")] = ()
 
 
 class AllocatedDeviceStatus(ApiStruct, frozen=True, kw_only=True):
-    """An AllocatedDeviceStatus is what a driver says of one allocated device."""
+    """An AllocatedDeviceStatus is a driver's report on one allocated device."""
 
-    conditions: Annotated[tuple[Condition, ...], about("Observations, one per type.", map_keys=("type",))] = ()
-    data: Annotated[Any, about("Whatever else the driver says.")] = None
+    conditions: Annotated[tuple[Condition, ...], about("Current conditions, one per type.", map_keys=("type",))] = ()
+    data: Annotated[Any, about("Driver-specific data.")] = None
     device: Annotated[str, about("Name of the device.")] = always("")
-    driver: Annotated[str, about("Name of its driver.")] = always("")
+    driver: Annotated[str, about("Name of the device's driver.")] = always("")
     network_data: Annotated[NetworkDeviceData | None, about("Details of a network device.")] = None
-    pool: Annotated[str, about("Name of its pool.")] = always("")
-    share_id: Annotated[str | None, about("Which share of the device.")] = None
+    pool: Annotated[str, about("Name of the device's pool.")] = always("")
+    share_id: Annotated[str | None, about("ID of this share of the device.")] = None
 
 
 class ResourceClaimConsumerReference(ApiStruct, frozen=True, kw_only=True):
-    """A ResourceClaimConsumerReference names a user of a claim, in the claim's namespace."""
+    """A ResourceClaimConsumerReference identifies an object in the claim's namespace that uses the claim."""
 
-    api_group: Annotated[str | None, about("API group of the user.")] = None
-    name: Annotated[str, about("Name of the user.")] = always("")
-    resource: Annotated[str, about("Plural of its kind, such as pods.")] = always("")
-    uid: Annotated[str, about("Uid of the user.")] = always("")
+    api_group: Annotated[str | None, about("API group of the consumer.")] = None
+    name: Annotated[str, about("Name of the consumer.")] = always("")
+    resource: Annotated[str, about("Plural resource name of the consumer, such as pods.")] = always("")
+    uid: Annotated[str, about("UID of the consumer.")] = always("")
 
 
 class ResourceClaimStatus(ApiStruct, frozen=True, kw_only=True):
-    """ResourceClaimStatus says what a claim has got and who uses it."""
+    """ResourceClaimStatus describes a claim's allocation and its consumers."""
 
-    allocation: Annotated[AllocationResult | None, about("What it has got.")] = None
+    allocation: Annotated[AllocationResult | None, about("The devices allocated to the claim.")] = None
     devices: Annotated[
         tuple[AllocatedDeviceStatus, ...],
-        about("What drivers say of the devices.", map_keys=("driver", "device", "pool", "shareID")),
+        about("Status of each device, as reported by its driver.", map_keys=("driver", "device", "pool", "shareID")),
     ] = ()
     reserved_for: Annotated[
-        tuple[ResourceClaimConsumerReference, ...], about("Who may use it now.", merge_key="uid")
+        tuple[ResourceClaimConsumerReference, ...],
+        about("Consumers that may currently use the claim.", merge_key="uid"),
     ] = ()
 
 
 class ResourceClaim(Object, frozen=True, kw_only=True):
-    """A ResourceClaim asks for devices."""
+    """A ResourceClaim requests devices."""
 
     api_version: str = always("resource.k8s.io/v1")
     kind: str = always("ResourceClaim")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ResourceClaimSpec, about("Desired state.")] = empty(ResourceClaimSpec)
-    status: Annotated[ResourceClaimStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ResourceClaimStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ResourceClaimStatus
     )
 
 
 class ResourceClaimTemplateSpec(ApiStruct, frozen=True, kw_only=True):
-    """ResourceClaimTemplateSpec describes the claims that are made from a template."""
+    """ResourceClaimTemplateSpec describes the claims that are created from a template."""
 
-    metadata: Annotated[ObjectMeta, about("Their labels and annotations.")] = empty(ObjectMeta)
-    spec: Annotated[ResourceClaimSpec, about("What they claim.")] = empty(ResourceClaimSpec)
+    metadata: Annotated[ObjectMeta, about("Labels and annotations of the claims.")] = empty(ObjectMeta)
+    spec: Annotated[ResourceClaimSpec, about("Spec of the claims.")] = empty(ResourceClaimSpec)
 
 
 class ResourceClaimTemplate(Object, frozen=True, kw_only=True):
-    """A ResourceClaimTemplate describes a claim of which each pod gets its own."""
+    """A ResourceClaimTemplate is used to create a separate ResourceClaim for each pod."""
 
     api_version: str = always("resource.k8s.io/v1")
     kind: str = always("ResourceClaimTemplate")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ResourceClaimTemplateSpec, about("Desired state.")] = empty(ResourceClaimTemplateSpec)

@@ -1,4 +1,4 @@
-"""Check the names that slices and claims share: of pools and of attributes."""
+"""Syntax checks for the pool and attribute names used by slices and claims."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 
 
 def pool_name(text: str) -> str:
-    """Check the name of a pool: subdomains with slashes between them."""
+    """Check a pool name: subdomains separated by slashes."""
     if len(text) > 253:
         return "must be no more than 253 characters"
     return next(filter(None, map(syntax.subdomain, text.split("/"))), "")
@@ -26,5 +26,5 @@ def attribute_name(text: str) -> str:
 
 
 def full_attribute_name(text: str) -> str:
-    """Check the name of an attribute where no driver lends its domain."""
+    """Check an attribute name in a context where the domain cannot default to the driver's."""
     return attribute_name(text) if "/" in text else "must include a domain (such as 'example.com/model')"

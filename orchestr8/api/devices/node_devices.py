@@ -1,6 +1,6 @@
-"""Name the nodes' own devices for dynamic allocation: their driver, their classes and each of them.
+"""Names for the nodes' own devices in dynamic allocation: the driver, the classes and the individual devices.
 
-A node offers units of extended resources, each with an id. Masters and workers derive the same names from these.
+A node offers units of extended resources, each with an ID. Masters and workers derive the same names from them.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from functools import lru_cache
 from orchestr8.api import syntax
 from orchestr8.api.cluster.node import Node
 
-DRIVER = "devices.orchestr8.io"  # its pools have the names of their nodes
-# A node declares this when its worker gives containers the devices of their claims. Older workers ignore claims.
+DRIVER = "devices.orchestr8.io"  # its pools are named after their nodes
+# A node declares this feature if its worker passes claimed devices to containers. Older workers ignore claims.
 CLAIMS_FEATURE = "DynamicResourceAllocation"
 _LABEL_CHARS = 63
 _ATTRIBUTE_BYTES = 64
@@ -40,7 +40,7 @@ def class_name(resource: str) -> str:
 
 
 def attribute_text(text: str) -> str:
-    """Return a text that fits an attribute: of a longer one its end, behind a digest of the whole."""
+    """Shorten a string to fit an attribute. A long string becomes its hash followed by its tail."""
     encoded = text.encode()
     if len(encoded) <= _ATTRIBUTE_BYTES:
         return text

@@ -1,4 +1,4 @@
-"""Check the device claims of a pod, and how its containers refer to them."""
+"""Validate a pod's device claims and its containers' references to them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tell which ResourceClaims a pod uses, and reserve them for it. Source: Kubernetes, "Dynamic Resource Allocation"."""
+"""Find the ResourceClaims that a pod uses, and reserve them. Source: Kubernetes, "Dynamic Resource Allocation"."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 
-PROTECTION = "resource.kubernetes.io/delete-protection"  # the finalizer of a claim that a scheduler has allocated
+PROTECTION = "resource.kubernetes.io/delete-protection"  # finalizer of a claim that a scheduler has allocated
 USERS_MAX = 256
 
 
 def claim_names(pod: Pod) -> dict[str, str]:
-    """Map the pod's own names for its claims to those of the ResourceClaims; to "" for one that is not made yet."""
-    made = {each.name: each.resource_claim_name for each in pod.status.resource_claim_statuses}
-    names = {each.name: each.resource_claim_name or made.get(each.name, "") for each in pod.spec.resource_claims}
+    """Map the pod's claim names to ResourceClaim names, or to "" if the ResourceClaim is not created yet."""
+    generated = {each.name: each.resource_claim_name for each in pod.status.resource_claim_statuses}
+    names = {each.name: each.resource_claim_name or generated.get(each.name, "") for each in pod.spec.resource_claims}
     return {own_name: name for own_name, name in names.items() if name is not None}
 
 
@@ -24,19 +24,19 @@ def is_made_for(claim: ResourceClaim, pod: Pod) -> bool:
 
 
 def is_reserved_for(claim: ResourceClaim, pod: Pod) -> bool:
-    return any(user.uid == pod.metadata.uid for user in claim.status.reserved_for)
+    return any(consumer.uid == pod.metadata.uid for consumer in claim.status.reserved_for)
 
 
 def reserved_for(claim: ResourceClaim, pod: Pod) -> ResourceClaim:
-    """Return the claim with the pod among its users."""
+    """Return the claim with the pod added to its consumers."""
     if is_reserved_for(claim, pod):
         return claim
-    user = ResourceClaimConsumerReference(resource="pods", name=pod.metadata.name, uid=pod.metadata.uid)
-    return change(claim, status=change(claim.status, reserved_for=(*claim.status.reserved_for, user)))
+    consumer = ResourceClaimConsumerReference(resource="pods", name=pod.metadata.name, uid=pod.metadata.uid)
+    return change(claim, status=change(claim.status, reserved_for=(*claim.status.reserved_for, consumer)))
 
 
 def why_unusable(pod: Pod, own_name: str, claim: ResourceClaim) -> str:
-    """Return why the pod cannot become a user of the claim that it calls ``own_name``, or ""."""
+    """Return why the pod cannot use the claim that it refers to as ``own_name``, or "" if it can."""
     if is_reserved_for(claim, pod):
         return ""
     name = claim.metadata.name

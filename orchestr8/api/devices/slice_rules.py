@@ -1,4 +1,4 @@
-"""Complete, check and show ResourceSlices and DeviceTaintRules, and describe their kinds."""
+"""Defaults, validation and table columns for ResourceSlice and DeviceTaintRule."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.pods.placement_rules import check_node_term
 
 _DEVICES, _DEVICES_WITH_TAINTS_OR_COUNTERS = 128, 64
-_FACTS = 32  # attributes and capacities of a device together; counters of a set
+_MAX_ENTRIES = 32  # limit for a device's attributes plus capacities, and for the counters in a set
 _VALUE_BYTES = 64
 _VERSION = re.compile(r"(?:(?:0|[1-9][0-9]*)\.){2}(?:0|[1-9][0-9]*)(?:-[-.0-9A-Za-z]+)?(?:\+[-.0-9A-Za-z]+)?")
 
@@ -51,11 +51,11 @@ def check_slice(errors: FieldErrors, resource_slice: ResourceSlice) -> None:
     check_text(errors, "spec.pool.name", spec.pool.name, pool_name)
     errors.at_least("spec.pool.generation", spec.pool.generation, 0)
     errors.at_least("spec.pool.resourceSliceCount", spec.pool.resource_slice_count, 1)
-    ways = _check_nodes(errors, "spec", spec) + bool(spec.per_device_node_selection)
-    if ways != 1:
+    selections = _check_nodes(errors, "spec", spec) + bool(spec.per_device_node_selection)
+    if selections != 1:
         errors.required("spec", "exactly one of nodeName, nodeSelector, allNodes and perDeviceNodeSelection")
-    is_involved = any(device.taints or device.consumes_counters for device in spec.devices)
-    most = _DEVICES_WITH_TAINTS_OR_COUNTERS if is_involved else _DEVICES
+    has_taints_or_counters = any(device.taints or device.consumes_counters for device in spec.devices)
+    most = _DEVICES_WITH_TAINTS_OR_COUNTERS if has_taints_or_counters else _DEVICES
     names: set[str] = set()
     for path, device in numbered(errors, "spec.devices", spec.devices, most):
         check_unique(errors, f"{path}.name", device.name, names)
@@ -64,7 +64,8 @@ def check_slice(errors: FieldErrors, resource_slice: ResourceSlice) -> None:
             errors.invalid(
                 path,
                 device.name,
-                "has one of nodeName, nodeSelector and allNodes exactly when spec.perDeviceNodeSelection is true",
+                "must set one of nodeName, nodeSelector and allNodes if and only if spec.perDeviceNodeSelection is "
+                "true",
             )
     if spec.devices and spec.shared_counters:
         errors.forbidden("spec.sharedCounters", "only one of devices and sharedCounters may be set")
@@ -76,7 +77,7 @@ def check_slice(errors: FieldErrors, resource_slice: ResourceSlice) -> None:
 
 
 def _check_nodes(errors: FieldErrors, path: str, owner: ResourceSliceSpec | Device) -> int:
-    """Check the fields that say which nodes reach a device, and return how many of them are set."""
+    """Check the fields that select the nodes with access to a device, and return how many are set."""
     check_text(errors, f"{path}.nodeName", owner.node_name, syntax.subdomain, optional=True)
     if owner.all_nodes is False:
         errors.invalid(f"{path}.allNodes", False, "must be either unset or set to true")
@@ -91,8 +92,10 @@ def _check_nodes(errors: FieldErrors, path: str, owner: ResourceSliceSpec | Devi
 
 def _check_device(errors: FieldErrors, path: str, device: Device) -> None:
     check_text(errors, f"{path}.name", device.name, syntax.label)
-    if len(device.attributes) + len(device.capacity) > _FACTS:
-        errors.invalid(path, device.name, f"the total number of attributes and capacities must not exceed {_FACTS}")
+    if len(device.attributes) + len(device.capacity) > _MAX_ENTRIES:
+        errors.invalid(
+            path, device.name, f"the total number of attributes and capacities must not exceed {_MAX_ENTRIES}"
+        )
     for name, attribute in device.attributes.items():
         check_text(errors, f"{path}.attributes[{name}]", name, attribute_name)
         _check_attribute(errors, f"{path}.attributes[{name}]", attribute)
@@ -125,7 +128,7 @@ def _check_attribute(errors: FieldErrors, path: str, attribute: DeviceAttribute)
 def _check_counters(errors: FieldErrors, path: str, counters: Mapping[str, Counter]) -> None:
     if not counters:
         errors.required(path)
-    check_count(errors, path, counters, _FACTS)
+    check_count(errors, path, counters, _MAX_ENTRIES)
     for name, counter in counters.items():
         check_text(errors, f"{path}[{name}]", name, syntax.label)
         check_amount(errors, f"{path}[{name}].value", counter.value)
@@ -209,7 +212,7 @@ KINDS: tuple[Kind, ...] = (
             Column("Key", "Key of the taint."),
             Column("Value", "Value of the taint."),
             Column("Effect", "None, NoSchedule or NoExecute."),
-            Column("TimeAdded", "Time since the devices have the taint."),
+            Column("TimeAdded", "Time since the taint was added."),
             AGE,
         ),
         row=_taint_rule_row,

@@ -1,4 +1,4 @@
-"""Match the taints of devices with rules and tolerations. Source: Kubernetes, "Dynamic Resource Allocation"."""
+"""Match device taints against taint rules and tolerations. Source: Kubernetes, "Dynamic Resource Allocation"."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Parse names of images, and define images that are loaded from files."""
+"""Image name parsing, and images that are loaded from files."""

@@ -1,8 +1,8 @@
-"""Parse and complete the names of images as Kubernetes does. Pure.
+"""Parse and qualify image names as Kubernetes does. Pure.
 
-``busybox`` and ``docker.io/busybox`` are ``docker.io/library/busybox:latest``, whatever search list the host's
-registries.conf has. Of a name with a tag and a digest the digest counts. Source: the grammar of the distribution
-project's reference package.
+``busybox`` and ``docker.io/busybox`` both mean ``docker.io/library/busybox:latest``, regardless of the search list in
+the host's registries.conf. If a name has both a tag and a digest, the digest wins. Source: the grammar of the
+distribution project's reference package.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ _NAME_CHARS = 255
 
 
 class InvalidImageName(Orchestr8Error):
-    """Raised for a name that no registry can have. Pods show it as the reason InvalidImageName."""
+    """Raised for a malformed image name. Pods show it as the reason InvalidImageName."""
 
     code = "InvalidImageName"
 
 
 class Reference(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the parts of an image's complete name. Without a digest there is always a tag."""
+    """The parts of a fully qualified image name. It always has a tag or a digest."""
 
     registry: str
     repository: str
@@ -44,36 +44,38 @@ class Reference(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def exact(self) -> str:
-        """Return the name by which the image is pulled and found: with its digest if it has one, else its tag."""
+        """Return the name used to pull and look up the image: by digest if it has one, otherwise by tag."""
         return f"{self.name}@{self.digest}" if self.digest else f"{self.name}:{self.tag}"
 
 
 def parse(text: str) -> Reference:
-    """Split an image's name into its parts and complete it. Raises InvalidImageName."""
+    """Parse an image name and fill in the default registry and tag. Raises InvalidImageName."""
     rest, at, digest = text.partition("@")
     if at and not _DIGEST.fullmatch(digest):
-        raise _invalid_name(text, f"{digest!r} is no digest: sha256: and 64 hexadecimal digits")
+        raise _invalid_name(
+            text, f"{digest!r} is not a valid digest: expected sha256: followed by 64 hexadecimal digits"
+        )
     name, colon, tag = rest.rpartition(":")
     if not colon or "/" in tag:
         name, tag = rest, ""
     elif not _TAG.fullmatch(tag):
-        raise _invalid_name(text, f"{tag!r} is no tag")
+        raise _invalid_name(text, f"{tag!r} is not a valid tag")
     registry, repository = _split_registry(name)
     if not _DOMAIN.fullmatch(registry) or not _PATH.fullmatch(repository):
-        raise _invalid_name(text, "a name has lower-case letters, digits and . _ - / only")
+        raise _invalid_name(text, "a name may contain only lower-case letters, digits and . _ - /")
     if len(registry) + len(repository) >= _NAME_CHARS:
-        raise _invalid_name(text, f"a name has at most {_NAME_CHARS} characters")
+        raise _invalid_name(text, f"a name may have at most {_NAME_CHARS} characters")
     return Reference(registry=registry, repository=repository, tag=tag or ("" if digest else "latest"), digest=digest)
 
 
 def complete(text: str) -> str:
-    """Return the complete name: ``web`` becomes ``docker.io/library/web:latest``. Raises InvalidImageName."""
+    """Qualify a name: ``web`` becomes ``docker.io/library/web:latest``. Raises InvalidImageName."""
     return parse(text).exact
 
 
 @lru_cache(maxsize=4096)
 def normalize(name: str) -> str:
-    """Return the one spelling of a stored name, with or without a tag, by which it can be compared. Never raises.
+    """Return the canonical spelling of a stored name, with or without a tag, for comparisons. Never raises.
 
     Earlier releases stored ``docker.io/nginx:1``, which Podman knows as ``docker.io/library/nginx:1``.
     """

@@ -1,1 +1,1 @@
-"""Define Services, Ingresses, network policies and the addresses of load balancers."""
+"""Services, Ingresses, network policies and load balancer addresses."""

@@ -1,9 +1,9 @@
-"""Resolve NetworkPolicies, this node's pods and the peers that masters report into what the kernel must allow. Pure.
+"""Compute the traffic that the kernel must allow, from NetworkPolicies, local pods and the masters' peer sets. Pure.
 
-A pod is isolated in a direction if any policy selects it for that direction. Then only the traffic that one of the
-policies allows passes. Pods that no policy selects are not listed, nor are pods on the node's own network and finished
-pods. A peer set that the masters have not sent yet is empty, so the traffic that it would allow waits. If part of a
-policy would have been refused by validation, that part allows nothing. Source: Kubernetes, "Network Policies".
+A pod is isolated in a direction if any policy selects it for that direction, and then only traffic that one of those
+policies allows can pass. The result omits pods that no policy selects, host-network pods and finished pods. A peer set
+that the masters have not sent yet counts as empty, so its traffic is blocked until it arrives. Any part of a policy
+that validation would reject allows nothing. Source: Kubernetes, "Network Policies".
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from orchestr8.api.pods.pod import Pod
 
 
 class PortRange(msgspec.Struct, frozen=True, order=True):
-    """Hold a range of ports. ``protocol`` is tcp, udp or sctp. If ``first`` is 0, it means every port."""
+    """A port range. ``protocol`` is tcp, udp or sctp. If ``first`` is 0, the range covers every port."""
 
     protocol: str
     first: int = 0
@@ -41,11 +41,11 @@ class PortRange(msgspec.Struct, frozen=True, order=True):
 
 
 class AllowedTraffic(msgspec.Struct, frozen=True):
-    """Allow the traffic of one kind of peer on some ports.
+    """A clause that allows traffic for one group of peers on a set of ports.
 
-    ``peer_set`` is the id of a set of pods, and ``networks`` are ranges of addresses that do not overlap. With neither,
-    everybody is allowed. ``with_ports`` means that the set also holds the ports, each peer its own. If ``ports`` is
-    None, all are allowed.
+    ``peer_set`` is the ID of a set of pods, and ``networks`` are non-overlapping CIDRs. If neither is set, all peers
+    are allowed. ``with_ports`` means that each peer in the set has its own ports. If ``ports`` is None, all ports are
+    allowed.
     """
 
     peer_set: str = ""
@@ -55,7 +55,7 @@ class AllowedTraffic(msgspec.Struct, frozen=True):
 
 
 class PodPolicy(msgspec.Struct, frozen=True):
-    """Hold the clauses of one pod for each direction, or None where the pod is not isolated."""
+    """The clauses of one pod for each direction, or None for a direction in which it is not isolated."""
 
     pod_uid: str
     ingress: tuple[AllowedTraffic, ...] | None = None
@@ -63,11 +63,11 @@ class PodPolicy(msgspec.Struct, frozen=True):
 
 
 class PodPolicies(msgspec.Struct, frozen=True):
-    """Hold the policies of this node's pods and the sets that they refer to.
+    """The policies of this node's pods, and the peer sets that they refer to.
 
-    ``protocols`` are those of the sets whose peers have ports. ``masters`` are the addresses where masters talk to
-    nodes, which are closed to every pod. ``own_ports`` are those of a master on this very host, closed at all of its
-    addresses.
+    ``protocols`` holds the protocol of each set whose peers have ports. ``masters`` are the addresses at which masters
+    serve nodes, which are blocked for every pod. ``own_ports`` are the ports of a master on this host, which are
+    blocked on all its addresses.
     """
 
     pods: tuple[PodPolicy, ...] = ()
@@ -89,10 +89,10 @@ def is_covered(pod: Pod) -> bool:
 def resolve_policies(
     pods: Iterable[Pod], policies: Iterable[NetworkPolicy], peer_sets: Iterable[PeerSet]
 ) -> PodPolicies:
-    """Return the policies of every pod that at least one policy selects, and the sets of peers that they use."""
+    """Return the policies of every pod that at least one policy selects, and the peer sets that they use."""
     peers_by_set: dict[str, list[PolicyPeer]] = {}
     for peer_set in peer_sets:
-        peers_by_set.setdefault(peer_set.metadata.name, []).extend(map(_checked, peer_set.peers))
+        peers_by_set.setdefault(peer_set.metadata.name, []).extend(map(_sanitize_peer, peer_set.peers))
     by_namespace: dict[str, list[NetworkPolicy]] = {}
     for policy in sorted(policies, key=lambda each: each.metadata.name):
         by_namespace.setdefault(policy.metadata.namespace, []).append(policy)
@@ -120,7 +120,7 @@ def policy_of(pod: Pod, policies: Iterable[NetworkPolicy]) -> PodPolicy | None:
 
 
 def with_terminating_pods(policies: PodPolicies, before: PodPolicies | None, leaving: Collection[str]) -> PodPolicies:
-    """Keep the previous policies of pods that the masters no longer report but that have not ended yet."""
+    """Keep the previous policies of pods that the masters no longer report but that are still terminating."""
     terminating = [pod for pod in (before.pods if before is not None else ()) if pod.pod_uid in leaving]
     if before is None or not terminating:
         return policies
@@ -138,9 +138,9 @@ def with_terminating_pods(policies: PodPolicies, before: PodPolicies | None, lea
 
 
 def with_masters(policies: PodPolicies, masters: Iterable[str], own_ips: Collection[str]) -> PodPolicies:
-    """Add the masters' addresses, which no pod may reach. ``masters`` holds ``host:port`` of each.
+    """Add the masters' addresses, which no pod may reach. ``masters`` holds their ``host:port``.
 
-    A master that is known by name is left out, as nobody can tell where the name leads.
+    Masters that are given by host name are skipped, because their addresses are unknown.
     """
     addresses: set[PolicyPeer] = set()
     for master in masters:
@@ -157,13 +157,13 @@ def _selects(policy: NetworkPolicy, pod: Pod) -> bool:
 
 
 class _SharedClauses:
-    """Compute the clauses that are the same for every pod only once, as a policy may have thousands of rules."""
+    """Cache of the clauses that are the same for every pod, since a policy may have thousands of rules."""
 
     def __init__(self, protocols: dict[str, str]) -> None:
         self._protocols = protocols
         self._ingress: dict[
             int, tuple[AllowedTraffic, ...] | None
-        ] = {}  # None: a port has a name, which each pod defines
+        ] = {}  # None if the policy has a named port, which depends on the pod
         self._egress: dict[int, tuple[AllowedTraffic, ...]] = {}
 
     def ingress(self, pod: Pod, policy: NetworkPolicy) -> Iterable[AllowedTraffic]:
@@ -197,7 +197,7 @@ def _pod_policy(pod: Pod, policies: list[NetworkPolicy], shared: _SharedClauses)
 
 def _ingress(pod: Pod, policy: NetworkPolicy) -> Iterator[AllowedTraffic]:
     for rule in policy.spec.ingress:
-        ports = [numbered for port in rule.ports for numbered in _ports_of(pod, port)] if rule.ports else None
+        ports = [numbered for port in rule.ports for numbered in _resolve_ports(pod, port)] if rule.ports else None
         if ports is None or ports:
             yield from _clauses(policy, rule.from_, ports)
 
@@ -205,15 +205,15 @@ def _ingress(pod: Pod, policy: NetworkPolicy) -> Iterator[AllowedTraffic]:
 def _egress(policy: NetworkPolicy, protocols: dict[str, str]) -> Iterator[AllowedTraffic]:
     for rule in policy.spec.egress:
         numbered = [port for port in rule.ports if not isinstance(port.port, str)]
-        ports = [port_range for port in numbered for port_range in _numbers(port)] if rule.ports else None
+        ports = [port_range for port in numbered for port_range in _numeric_ports(port)] if rule.ports else None
         if ports is None or ports:
             yield from _clauses(policy, rule.to, ports)
         for name in named_ports(rule.ports):
             for peer in rule.to or (ALL_PEERS,):
-                chosen = peer_selection(policy.metadata.namespace, peer, name)
-                if chosen is not None and name.protocol in _PROTOCOLS:
-                    protocols[chosen.id] = _PROTOCOLS[name.protocol]
-                    yield AllowedTraffic(peer_set=chosen.id, with_ports=True)
+                selection = peer_selection(policy.metadata.namespace, peer, name)
+                if selection is not None and name.protocol in _PROTOCOLS:
+                    protocols[selection.id] = _PROTOCOLS[name.protocol]
+                    yield AllowedTraffic(peer_set=selection.id, with_ports=True)
 
 
 def _clauses(
@@ -226,15 +226,15 @@ def _clauses(
         if peer.ip_block is not None:
             yield AllowedTraffic(networks=_networks(peer.ip_block), ports=allowed)
             continue
-        chosen = peer_selection(policy.metadata.namespace, peer)
-        if chosen is not None:
-            yield AllowedTraffic(peer_set=chosen.id, ports=allowed)
+        selection = peer_selection(policy.metadata.namespace, peer)
+        if selection is not None:
+            yield AllowedTraffic(peer_set=selection.id, ports=allowed)
 
 
-def _ports_of(pod: Pod, port: NetworkPolicyPort) -> Iterator[PortRange]:
-    """Yield the ports of a rule. A name stands for the ports of this pod that have it."""
+def _resolve_ports(pod: Pod, port: NetworkPolicyPort) -> Iterator[PortRange]:
+    """Yield the port ranges of a rule, resolving a named port against this pod's containers."""
     if not isinstance(port.port, str):
-        yield from _numbers(port)
+        yield from _numeric_ports(port)
         return
     protocol = port.protocol or "TCP"
     for container in pod.spec.init_and_main_containers:
@@ -243,7 +243,7 @@ def _ports_of(pod: Pod, port: NetworkPolicyPort) -> Iterator[PortRange]:
                 yield PortRange(_PROTOCOLS[protocol], each.container_port, each.container_port)
 
 
-def _numbers(port: NetworkPolicyPort) -> Iterator[PortRange]:
+def _numeric_ports(port: NetworkPolicyPort) -> Iterator[PortRange]:
     protocol = _PROTOCOLS.get(port.protocol or "TCP")
     if protocol is None or isinstance(port.port, str):
         return
@@ -253,8 +253,8 @@ def _numbers(port: NetworkPolicyPort) -> Iterator[PortRange]:
         yield PortRange(protocol, port.port, port.end_port or port.port)
 
 
-def _checked(peer: PolicyPeer) -> PolicyPeer:
-    """Return the peer with nothing but valid addresses and ports, as it becomes part of a command to the kernel."""
+def _sanitize_peer(peer: PolicyPeer) -> PolicyPeer:
+    """Return the peer with only its valid addresses and ports, since they become part of a kernel ruleset."""
     return PolicyPeer(tuple(filter(_is_address, peer.ips)), tuple(port for port in peer.ports if 1 <= port <= 65535))
 
 
@@ -266,12 +266,12 @@ def _is_address(text: str) -> bool:
 
 
 def _networks(block: IPBlock) -> tuple[str, ...]:
-    """Return the block without its exceptions, as networks that do not overlap."""
+    """Return the block minus its exceptions, as non-overlapping CIDRs."""
     try:
         networks = [parse_network(block.cidr, strict=False)]
         for text in block.except_:
             part = parse_network(text, strict=False)
-            networks = [rest for network in networks for rest in _cut(network, part)]
+            networks = [rest for network in networks for rest in _exclude(network, part)]
     except ValueError:
         return ()
     return tuple(
@@ -279,7 +279,7 @@ def _networks(block: IPBlock) -> tuple[str, ...]:
     )
 
 
-def _cut(network: _Network, part: _Network) -> Iterator[_Network]:
+def _exclude(network: _Network, part: _Network) -> Iterator[_Network]:
     if network.version != part.version or not network.overlaps(part):
         yield network
     elif part.prefixlen > network.prefixlen:

@@ -1,4 +1,4 @@
-"""Define the Service ``kube-dns`` in kube-system, which masters store and nodes serve themselves."""
+"""The ``kube-dns`` Service in kube-system, which the masters store and each node serves itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fill in and validate Endpoints and EndpointSlices, and show them in tables."""
+"""Defaults, validation and table columns for Endpoints and EndpointSlice."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from orchestr8.api.pods.container_rules import PROTOCOLS
 
 
 def default_endpoints(endpoints: Endpoints) -> Endpoints:
-    return change(endpoints, subsets=tuple(_subset(subset) for subset in endpoints.subsets))
+    return change(endpoints, subsets=tuple(_default_subset(subset) for subset in endpoints.subsets))
 
 
-def _subset(subset: EndpointSubset) -> EndpointSubset:
+def _default_subset(subset: EndpointSubset) -> EndpointSubset:
     return change(subset, ports=tuple(fill(port, protocol="TCP") for port in subset.ports))
 
 
 def default_endpoint_slice(endpoint_slice: EndpointSlice) -> EndpointSlice:
-    return change(endpoint_slice, ports=tuple(_slice_port(port) for port in endpoint_slice.ports))
+    return change(endpoint_slice, ports=tuple(_default_slice_port(port) for port in endpoint_slice.ports))
 
 
-def _slice_port(port: SliceEndpointPort) -> SliceEndpointPort:
+def _default_slice_port(port: SliceEndpointPort) -> SliceEndpointPort:
     port = fill(port, protocol="TCP")
     return change(port, name="") if port.name is None else port
 
@@ -123,7 +123,7 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_endpoint_slice_update,
         columns=(
             NAME,
-            Column("AddressType", "What kind of addresses the slice holds."),
+            Column("AddressType", "Type of the addresses in the slice."),
             Column("Ports", "Ports of the endpoints."),
             Column("Endpoints", "Addresses of the endpoints."),
             AGE,

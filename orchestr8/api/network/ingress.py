@@ -1,4 +1,4 @@
-"""Define Ingress and IngressClass. Source: the Kubernetes API reference, "Ingress" and "IngressClass"."""
+"""Ingress and IngressClass. Source: the Kubernetes API reference, "Ingress" and "IngressClass"."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orchestr8.api.meta import Object, ObjectMeta
 
 GROUP = "networking.k8s.io"
 DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"  # annotation of an IngressClass
-OLD_CLASS = "kubernetes.io/ingress.class"  # annotation of an Ingress, from before there were classes
+OLD_CLASS = "kubernetes.io/ingress.class"  # Ingress annotation that predates IngressClass
 
 
 class ServiceBackendPort(ApiStruct, frozen=True, kw_only=True):
@@ -28,27 +28,31 @@ class ServiceBackendPort(ApiStruct, frozen=True, kw_only=True):
 
 
 class IngressServiceBackend(ApiStruct, frozen=True, kw_only=True):
-    """An IngressServiceBackend names a Service of the same namespace and one of its ports."""
+    """An IngressServiceBackend identifies a Service in the same namespace and one of its ports."""
 
     name: Annotated[str, about("Name of the Service.")] = always("")
-    port: Annotated[ServiceBackendPort | None, about("Which of its ports.")] = None
+    port: Annotated[ServiceBackendPort | None, about("Port of the Service.")] = None
 
 
 class IngressBackend(ApiStruct, frozen=True, kw_only=True):
-    """An IngressBackend is what answers requests: a Service, or an object that some controllers know."""
+    """An IngressBackend is the destination of requests: a Service, or a controller-specific resource."""
 
-    resource: Annotated[dict[str, Any] | None, about("An object of another kind; not served here.")] = None
-    service: Annotated[IngressServiceBackend | None, about("A Service of the same namespace.")] = None
+    resource: Annotated[
+        dict[str, Any] | None, about("An object of another kind. Not supported by orchestr8's ingress.")
+    ] = None
+    service: Annotated[IngressServiceBackend | None, about("A Service in the same namespace.")] = None
 
 
 class HTTPIngressPath(ApiStruct, frozen=True, kw_only=True):
     """An HTTPIngressPath sends the requests for one path to a backend."""
 
-    backend: Annotated[IngressBackend, about("The backend that answers.")] = empty(IngressBackend)
-    path: Annotated[str | None, about("Path of the request, beginning with a slash.")] = None
+    backend: Annotated[IngressBackend, about("Backend that receives the requests.")] = empty(IngressBackend)
+    path: Annotated[str | None, about("Request path, starting with a slash.")] = None
     path_type: Annotated[
         str | None,
-        about("Exact; Prefix: element by element; or ImplementationSpecific, which is Prefix here.", zero_matters=True),
+        about(
+            "Exact, Prefix (matched by path segment) or ImplementationSpecific (treated as Prefix).", zero_matters=True
+        ),
     ] = None
 
 
@@ -59,10 +63,10 @@ class HTTPIngressRuleValue(ApiStruct, frozen=True, kw_only=True):
 
 
 class IngressRule(ApiStruct, frozen=True, kw_only=True):
-    """An IngressRule describes where the requests for one host go."""
+    """An IngressRule describes how the requests for one host are routed."""
 
     host: Annotated[
-        str | None, about("Host of the request, such as a.example.com or *.example.com; any unless set.")
+        str | None, about("Host to match, such as a.example.com or *.example.com. Unset matches all hosts.")
     ] = None
     http: Annotated[HTTPIngressRuleValue | None, about("Paths of the host and their backends.")] = None
 
@@ -70,27 +74,29 @@ class IngressRule(ApiStruct, frozen=True, kw_only=True):
 class IngressTLS(ApiStruct, frozen=True, kw_only=True):
     """IngressTLS names hosts that are served over HTTPS and the Secret with their certificate."""
 
-    hosts: Annotated[tuple[str, ...], about("Hosts of the certificate.")] = ()
+    hosts: Annotated[tuple[str, ...], about("Hosts that the certificate covers.")] = ()
     secret_name: Annotated[
-        str | None, about("Secret of type kubernetes.io/tls; by ACME it is made, where that is set up.")
+        str | None, about("Secret of type kubernetes.io/tls. If ACME is configured, it is created automatically.")
     ] = None
 
 
 class IngressSpec(ApiStruct, frozen=True, kw_only=True):
-    """IngressSpec describes which requests from outside go to which Services."""
+    """IngressSpec describes how external requests are routed to Services."""
 
     default_backend: Annotated[IngressBackend | None, about("The backend for requests that no rule matches.")] = None
     ingress_class_name: Annotated[
-        str | None, about("Which IngressClass serves it; the default one unless set.", zero_matters=True)
+        str | None, about("Name of the IngressClass. Unset selects the default class.", zero_matters=True)
     ] = None
-    rules: Annotated[tuple[IngressRule, ...], about("Rules, each for one host.")] = ()
-    tls: Annotated[tuple[IngressTLS, ...], about("Certificates for HTTPS, chosen by the client's server name.")] = ()
+    rules: Annotated[tuple[IngressRule, ...], about("Routing rules, each for one host.")] = ()
+    tls: Annotated[
+        tuple[IngressTLS, ...], about("Certificates for HTTPS, selected by the client's server name (SNI).")
+    ] = ()
 
 
 class IngressPortStatus(ApiStruct, frozen=True, kw_only=True):
     """IngressPortStatus describes the state of one port of an Ingress."""
 
-    error: Annotated[str | None, about("What went wrong.")] = None
+    error: Annotated[str | None, about("Error that occurred on this port.")] = None
     port: Annotated[Int32, about("Port number.")] = always(0)
     protocol: Annotated[str, about("TCP, UDP or SCTP.")] = always("")
 
@@ -112,8 +118,8 @@ class IngressLoadBalancerStatus(ApiStruct, frozen=True, kw_only=True):
 class IngressStatus(ApiStruct, frozen=True, kw_only=True):
     """IngressStatus describes the observed state of an Ingress."""
 
-    load_balancer: Annotated[IngressLoadBalancerStatus, about("Where it can be reached.")] = empty(
-        IngressLoadBalancerStatus
+    load_balancer: Annotated[IngressLoadBalancerStatus, about("Addresses at which the Ingress can be reached.")] = (
+        empty(IngressLoadBalancerStatus)
     )
 
 
@@ -122,27 +128,25 @@ class Ingress(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("Ingress")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[IngressSpec, about("Desired state.")] = empty(IngressSpec)
-    status: Annotated[IngressStatus, about("Observed state; set by the system, not by users.")] = empty(IngressStatus)
+    status: Annotated[IngressStatus, about("Observed state. Set by the system, not by users.")] = empty(IngressStatus)
 
 
 class IngressClassParametersReference(ApiStruct, frozen=True, kw_only=True):
     """An IngressClassParametersReference names an object with settings for the controller."""
 
-    api_group: Annotated[str | None, about("Its API group.", zero_matters=True)] = None
-    kind: Annotated[str, about("Its kind.")] = always("")
-    name: Annotated[str, about("Its name.")] = always("")
-    namespace: Annotated[str | None, about("Its namespace.", zero_matters=True)] = None
+    api_group: Annotated[str | None, about("API group of the object.", zero_matters=True)] = None
+    kind: Annotated[str, about("Kind of the object.")] = always("")
+    name: Annotated[str, about("Name of the object.")] = always("")
+    namespace: Annotated[str | None, about("Namespace of the object.", zero_matters=True)] = None
     scope: Annotated[str | None, about("Cluster or Namespace.", zero_matters=True)] = None
 
 
 class IngressClassSpec(ApiStruct, frozen=True, kw_only=True):
     """IngressClassSpec names the controller that serves the Ingresses of a class."""
 
-    controller: Annotated[str | None, about("Name of the controller, such as orchestr8.io/ingress. Never changes.")] = (
-        None
-    )
+    controller: Annotated[str | None, about("Name of the controller, such as orchestr8.io/ingress. Immutable.")] = None
     parameters: Annotated[IngressClassParametersReference | None, about("The controller's settings.")] = None
 
 
@@ -151,7 +155,7 @@ class IngressClass(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("IngressClass")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[IngressClassSpec, about("Desired state.")] = empty(IngressClassSpec)
 
 
@@ -217,12 +221,12 @@ def _check_path(errors: FieldErrors, path: str, kind: str, where: str) -> None:
     elif len(path) > _PATH_BYTES:
         errors.too_long(where, _PATH_BYTES)
     elif kind != "ImplementationSpecific":
-        for wrong in ("//", "/./", "/../", "%2f", "%2F"):
-            if wrong in path:
-                errors.invalid(where, path, f"must not contain '{wrong}'")
-        for wrong in ("/..", "/."):
-            if path.endswith(wrong):
-                errors.invalid(where, path, f"cannot end with '{wrong}'")
+        for forbidden in ("//", "/./", "/../", "%2f", "%2F"):
+            if forbidden in path:
+                errors.invalid(where, path, f"must not contain '{forbidden}'")
+        for forbidden in ("/..", "/."):
+            if path.endswith(forbidden):
+                errors.invalid(where, path, f"cannot end with '{forbidden}'")
 
 
 def _check_backend(errors: FieldErrors, backend: IngressBackend, path: str) -> None:
@@ -231,7 +235,7 @@ def _check_backend(errors: FieldErrors, backend: IngressBackend, path: str) -> N
             errors.invalid(path, "<nil>", "cannot set both resource and service backends")
         return
     if backend.service is None:
-        errors.required(path, "a service (or resource) must be given")
+        errors.required(path, "a service or resource backend is required")
         return
     if not backend.service.name:
         errors.required(f"{path}.service.name")
@@ -279,10 +283,10 @@ KINDS: tuple[Kind, ...] = (
         validate=check_ingress,
         columns=(
             NAME,
-            Column("Class", "The IngressClass that serves it."),
-            Column("Hosts", "Hosts of its rules; * for any."),
-            Column("Address", "Where it is served."),
-            Column("Ports", "Ports of its protocols."),
+            Column("Class", "IngressClass that serves the Ingress."),
+            Column("Hosts", "Hosts of the rules; * for any."),
+            Column("Address", "Addresses at which the Ingress is served."),
+            Column("Ports", "Ports on which the Ingress is served."),
             AGE,
         ),
         row=_ingress_row,
@@ -296,7 +300,7 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_ingress_class_update,
         columns=(
             NAME,
-            Column("Controller", "Who serves Ingresses of this class."),
+            Column("Controller", "Controller that serves Ingresses of this class."),
             Column("Parameters", "The controller's settings."),
             AGE,
         ),

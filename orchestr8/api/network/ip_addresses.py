@@ -1,4 +1,4 @@
-"""Define ServiceCIDR, a range of addresses for Services, and IPAddress, one address in use.
+"""ServiceCIDR, an IP range for Services, and IPAddress, a single allocated address.
 
 Source: the Kubernetes API reference, networking.k8s.io/v1.
 """
@@ -23,55 +23,55 @@ from orchestr8.api.meta import Condition, Object, ObjectMeta
 
 
 class ParentReference(ApiStruct, frozen=True, kw_only=True):
-    """A ParentReference names the object that has an address."""
+    """A ParentReference identifies the object that an IP address is allocated to."""
 
     group: Annotated[str | None, about("API group of the object.")] = None
     name: Annotated[str, about("Name of the object.")] = always("")
     namespace: Annotated[str | None, about("Namespace of the object.")] = None
-    resource: Annotated[str, about("Plural of its kind, such as services.")] = always("")
+    resource: Annotated[str, about("Plural resource name, such as services.")] = always("")
 
 
 class IPAddressSpec(ApiStruct, frozen=True, kw_only=True):
-    """IPAddressSpec says whose address it is."""
+    """IPAddressSpec identifies the owner of the address."""
 
-    parent_ref: Annotated[ParentReference, about("The object that has the address.")] = empty(ParentReference)
+    parent_ref: Annotated[ParentReference, about("Object that the address is allocated to.")] = empty(ParentReference)
 
 
 class IPAddress(Object, frozen=True, kw_only=True):
-    """An IPAddress records that the address which is its name is in use."""
+    """An IPAddress records that an IP address is allocated. The object's name is the address."""
 
     api_version: str = always("networking.k8s.io/v1")
     kind: str = always("IPAddress")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[IPAddressSpec, about("Desired state.")] = empty(IPAddressSpec)
 
 
 class ServiceCIDRSpec(ApiStruct, frozen=True, kw_only=True):
-    """ServiceCIDRSpec holds the ranges."""
+    """ServiceCIDRSpec lists the IP ranges for Services."""
 
-    cidrs: Annotated[tuple[str, ...], about("One range, or one of each IP family.")] = ()
+    cidrs: Annotated[tuple[str, ...], about("One CIDR, or one per IP family.")] = ()
 
 
 class ServiceCIDRStatus(ApiStruct, frozen=True, kw_only=True):
-    """ServiceCIDRStatus says whether the ranges are in use."""
+    """ServiceCIDRStatus describes the observed state of a ServiceCIDR."""
 
-    conditions: Annotated[tuple[Condition, ...], about("Observations, one per type.", merge_key="type")] = ()
+    conditions: Annotated[tuple[Condition, ...], about("Current conditions, one per type.", merge_key="type")] = ()
 
 
 class ServiceCIDR(Object, frozen=True, kw_only=True):
-    """A ServiceCIDR names ranges of addresses for Services."""
+    """A ServiceCIDR defines IP ranges for Services."""
 
     api_version: str = always("networking.k8s.io/v1")
     kind: str = always("ServiceCIDR")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ServiceCIDRSpec, about("Desired state.")] = empty(ServiceCIDRSpec)
-    status: Annotated[ServiceCIDRStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ServiceCIDRStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ServiceCIDRStatus
     )
 
 
 def canonical_address(text: str) -> str:
-    """Check the name of an IPAddress: one address has only one spelling, so that it can be taken only once."""
+    """Check that an IPAddress's name is canonical, so that an address cannot be allocated twice."""
     if problem := syntax.address(text):
         return problem
     canonical = str(parse_address(text))
@@ -93,7 +93,7 @@ def check_address_update(errors: FieldErrors, old: IPAddress, new: IPAddress) ->
     check_unchanged(errors, {"spec.parentRef": (old.spec.parent_ref, new.spec.parent_ref)})
 
 
-def _range(text: str) -> str:
+def _cidr_syntax(text: str) -> str:
     return syntax.network(text) if "/" in text else "must have a prefix length (such as 10.9.8.0/24)"
 
 
@@ -102,14 +102,14 @@ def check_ranges(errors: FieldErrors, ranges: ServiceCIDR) -> None:
     if not cidrs:
         errors.required("spec.cidrs", "at least one CIDR required")
     for path, cidr in numbered(errors, "spec.cidrs", cidrs):
-        check_text(errors, path, cidr, _range)
+        check_text(errors, path, cidr, _cidr_syntax)
     families = [parse_network(cidr).version for cidr in cidrs if not syntax.network(cidr)]
     if len(families) != len(set(families)):
         errors.invalid("spec.cidrs", cidrs, "may specify no more than one range for each IP family")
 
 
 def check_ranges_update(errors: FieldErrors, old: ServiceCIDR, new: ServiceCIDR) -> None:
-    """Let a range of the other family be added, and nothing else change."""
+    """Check that the only change is an added CIDR of the other IP family."""
     if new.spec.cidrs[: len(old.spec.cidrs)] != old.spec.cidrs:
         errors.invalid("spec.cidrs", new.spec.cidrs, "field is immutable")
 
@@ -133,7 +133,7 @@ KINDS: tuple[Kind, ...] = (
         name_syntax=canonical_address,
         validate=check_address,
         validate_update=check_address_update,
-        columns=(NAME, Column("ParentRef", "The object that has the address.")),
+        columns=(NAME, Column("ParentRef", "Object that the address is allocated to.")),
         row=_address_row,
     ),
     Kind(
@@ -143,7 +143,7 @@ KINDS: tuple[Kind, ...] = (
         subresources=(STATUS,),
         validate=check_ranges,
         validate_update=check_ranges_update,
-        columns=(NAME, Column("CIDRs", "The ranges."), AGE),
+        columns=(NAME, Column("CIDRs", "IP ranges for Services."), AGE),
         row=_ranges_row,
     ),
 )

@@ -1,7 +1,7 @@
-"""Define load balancers' addresses: the section ``loadBalancer`` of ClusterSettings, and what a Service says of them.
+"""Load balancer addresses: the ``loadBalancer`` section of ClusterSettings and the related Service fields. Pure.
 
-With pools a Service of type LoadBalancer gets an address of its own, which one node at a time announces on its segment
-(ARP, or neighbour discovery). Without pools it is reached on the addresses of the nodes. Pure.
+With address pools, a Service of type LoadBalancer gets its own IP address, which one node at a time announces on its
+segment (by ARP or neighbour discovery). Without pools, the Service is reached on the nodes' addresses.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from orchestr8.api.fields import ApiStruct, about, always
 from orchestr8.api.metadata_rules import check_labels
 from orchestr8.api.network.service import Service, ServiceSpec
 
-CLASS_POOL = "orchestr8.io/pool"  # spec.loadBalancerClass: an address of a pool, whatever the default
-CLASS_NODES = "orchestr8.io/nodes"  # the nodes' own addresses, whatever the default
-ADDRESSES_ANNOTATION = "orchestr8.io/load-balancer-ips"  # wished addresses, separated by commas; one per family
+CLASS_POOL = "orchestr8.io/pool"  # spec.loadBalancerClass: always use an address from a pool
+CLASS_NODES = "orchestr8.io/nodes"  # spec.loadBalancerClass: always use the nodes' addresses
+ADDRESSES_ANNOTATION = "orchestr8.io/load-balancer-ips"  # requested IPs, comma-separated, one per family
 POOL_ANNOTATION = "orchestr8.io/load-balancer-pool"
 EXCLUDED_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
-CONDITION = "orchestr8.io/LoadBalancer"  # of a Service: whether and how it is reached
-ANNOUNCED = "Announced"  # reason; the message is the node that announces the addresses
+CONDITION = "orchestr8.io/LoadBalancer"  # Service condition: whether and how it is reachable
+ANNOUNCED = "Announced"  # condition reason; the message names the announcing node
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
-Range = tuple[Address, Address]  # both ends are part of it
+Range = tuple[Address, Address]  # inclusive
 
 
 class AddressPool(ApiStruct, frozen=True, kw_only=True):
-    """An AddressPool is a set of addresses that Services of type LoadBalancer can get."""
+    """An AddressPool is a set of IP addresses for Services of type LoadBalancer."""
 
     name: Annotated[str, about("Name of the pool.")] = always("")
     addresses: Annotated[
-        tuple[str, ...], about("Ranges, such as 192.0.2.10-192.0.2.20 or 192.0.2.32/28; of either family.")
+        tuple[str, ...], about("IPv4 or IPv6 ranges, such as 192.0.2.10-192.0.2.20 or 192.0.2.32/28.")
     ] = ()
     auto_assign: Annotated[
         bool | None,
-        about("Whether Services get addresses of it that ask for neither it nor one of them.", zero_matters=True),
+        about("Whether to use this pool for Services that request no specific pool or address.", zero_matters=True),
     ] = None
     node_selector: Annotated[
-        dict[str, str], about("Labels of the nodes that may announce its addresses; all unless set.")
+        dict[str, str], about("Labels of the nodes that may announce the addresses. Defaults to all nodes.")
     ] = {}
 
 
@@ -49,26 +49,28 @@ class LoadBalancerSettings(ApiStruct, frozen=True, kw_only=True):
 
     pools: Annotated[
         tuple[AddressPool, ...],
-        about("Pools of addresses; without any, Services are reached on the nodes' own.", merge_key="name"),
+        about("Address pools. Without pools, Services are reached on the nodes' addresses.", merge_key="name"),
     ] = ()
 
 
 def ranges(pool: AddressPool) -> Iterator[Range]:
-    """Yield the pool's ranges of addresses. Raises ValueError."""
+    """Yield the pool's address ranges. Raises ValueError."""
     for text in pool.addresses:
         yield parse_range(text)
 
 
 def parse_range(text: str) -> Range:
-    """Parse ``FIRST-LAST``, a network or a single address. Raises ValueError.
+    """Parse ``FIRST-LAST``, a CIDR or a single address. Raises ValueError.
 
-    The first and the last address of an IPv4 network that is larger than /31 cannot be a host's and are left out.
+    The network and broadcast addresses of an IPv4 CIDR larger than /31 are excluded.
     """
     first, dash, last = (part.strip() for part in text.partition("-"))
     if dash:
         start, end = parse_address(first), parse_address(last)
         if start.version != end.version or int(start) > int(end):
-            raise ValueError(f"{text}: the first address must not come after the last, and both be of one family")
+            raise ValueError(
+                f"{text}: both addresses must be of the same family, and the first must not be after the last"
+            )
         return start, end
     network = parse_network(text.strip())
     edge = 1 if network.version == 4 and network.prefixlen < 31 else 0
@@ -76,7 +78,7 @@ def parse_range(text: str) -> Range:
 
 
 def requested_addresses(service: Service) -> tuple[str, ...]:
-    """Return the addresses that the Service asks for by its annotation, or else in spec.loadBalancerIP."""
+    """Return the addresses that the Service requests in its annotation, or else in spec.loadBalancerIP."""
     text = service.metadata.annotations.get(ADDRESSES_ANNOTATION, "") or service.spec.load_balancer_ip or ""
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
@@ -89,7 +91,7 @@ def announcer(service: Service) -> str:
 
 
 def addresses(service: Service) -> tuple[str, ...]:
-    """Return the addresses under which the Service is reached from outside, as its status says."""
+    """Return the Service's external IP addresses from its status."""
     balancer = service.status.load_balancer
     return tuple(each.ip for each in balancer.ingress if each.ip) if balancer is not None else ()
 
@@ -106,7 +108,7 @@ def check_outside(errors: FieldErrors, service: Service) -> None:
     if spec.type == _BALANCER:
         _check_requested(errors, service)
     else:
-        _check_not_balanced(errors, spec)
+        _check_no_load_balancer_fields(errors, spec)
     port = spec.health_check_node_port
     if port and (problem := syntax.port(port)):
         errors.invalid("spec.healthCheckNodePort", port, problem)
@@ -140,10 +142,10 @@ def _check_range(errors: FieldErrors, text: str, path: str, taken: list[tuple[Ra
     try:
         first, last = parse_range(text)
     except ValueError as error:
-        errors.invalid(path, text, f"must be FIRST-LAST or a network such as 192.0.2.32/28: {error}")
+        errors.invalid(path, text, f"must be FIRST-LAST or a CIDR such as 192.0.2.32/28: {error}")
         return
     if not (is_of_one_host(first) and is_of_one_host(last)):
-        errors.invalid(path, text, "must hold addresses that hosts can have")
+        errors.invalid(path, text, "must contain only valid host addresses")
     for (start, end), other in taken:
         if start.version == first.version and int(start) <= int(last) and int(first) <= int(end):
             errors.invalid(path, text, f"overlaps with {other}")
@@ -157,7 +159,7 @@ def _check_requested(errors: FieldErrors, service: Service) -> None:
         path = f"metadata.annotations[{ADDRESSES_ANNOTATION}]"
     families = [":" in address for address in requested_addresses(service)]
     if len(families) != len(set(families)):
-        errors.invalid(path, ", ".join(requested_addresses(service)), "may name one address of each family")
+        errors.invalid(path, ", ".join(requested_addresses(service)), "may contain only one address per IP family")
     for address in requested_addresses(service):
         if problem := syntax.address(address):
             errors.invalid(path, address, problem)
@@ -165,7 +167,7 @@ def _check_requested(errors: FieldErrors, service: Service) -> None:
         errors.invalid("spec.loadBalancerClass", spec.load_balancer_class, problem)
 
 
-def _check_not_balanced(errors: FieldErrors, spec: ServiceSpec) -> None:
+def _check_no_load_balancer_fields(errors: FieldErrors, spec: ServiceSpec) -> None:
     why = "may only be used when `type` is 'LoadBalancer'"
     if spec.load_balancer_class is not None:
         errors.forbidden("spec.loadBalancerClass", why)

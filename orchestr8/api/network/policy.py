@@ -1,9 +1,9 @@
-"""Define NetworkPolicy, and what masters tell nodes of it. Source: the Kubernetes API reference, "NetworkPolicy".
+"""NetworkPolicy, and the peer sets that masters send to nodes. Source: the Kubernetes API reference.
 
-A node holds the policies that select pods of its own, but knows no pods of others. Whom a policy lets in or out by
-selectors is therefore told as PeerSets: the addresses of the pods that one ``PeerSelection`` matches, one set for each
-node that they run on, so that a change of a pod tells the pods of one node anew. Both sides work out the same ``id``
-for a selection; it must not change between versions.
+A node has the policies that select its own pods, but it does not know the pods on other nodes. The masters therefore
+resolve a policy's selectors to PeerSets: the addresses of the pods that one ``PeerSelection`` matches. There is one set
+per node, so a change to a pod resends only the pods of that node. Masters and workers compute the same ``id`` for a
+selection, so it must not change between versions.
 """
 
 from __future__ import annotations
@@ -29,27 +29,27 @@ INGRESS, EGRESS = "Ingress", "Egress"
 
 
 class IPBlock(ApiStruct, frozen=True, kw_only=True):
-    """An IPBlock is a range of addresses without the parts that it excepts."""
+    """An IPBlock is a CIDR with optional exceptions."""
 
-    cidr: Annotated[str, about("Network, such as 192.168.1.0/24 or fd00::/64.")] = always("")
-    except_: Annotated[tuple[str, ...], about("Parts of the network that do not count.")] = ()
+    cidr: Annotated[str, about("CIDR, such as 192.168.1.0/24 or fd00::/64.")] = always("")
+    except_: Annotated[tuple[str, ...], about("CIDRs to exclude from the block.")] = ()
 
 
 class NetworkPolicyPeer(ApiStruct, frozen=True, kw_only=True):
-    """A NetworkPolicyPeer selects the other side of allowed traffic: pods by labels, or a block of addresses."""
+    """A NetworkPolicyPeer selects the other end of allowed traffic: pods by label, or an IP block."""
 
-    ip_block: Annotated[IPBlock | None, about("Addresses; not together with selectors.")] = None
+    ip_block: Annotated[IPBlock | None, about("IP range. Cannot be combined with selectors.")] = None
     namespace_selector: Annotated[
-        LabelSelector | None, about("Namespaces of the pods; the policy's own unless set, all if empty.")
+        LabelSelector | None, about("Selects namespaces. Unset means the policy's namespace, and empty means all.")
     ] = None
-    pod_selector: Annotated[LabelSelector | None, about("Pods of these namespaces; all unless set.")] = None
+    pod_selector: Annotated[LabelSelector | None, about("Selects pods in those namespaces. Unset means all.")] = None
 
 
 class NetworkPolicyPort(ApiStruct, frozen=True, kw_only=True):
     """A NetworkPolicyPort is a port or a range of ports."""
 
-    end_port: Annotated[Int32 | None, about("Last port of a range that begins with port.", zero_matters=True)] = None
-    port: Annotated[IntOrString | None, about("Port by number or name of the pod that is reached; all unless set.")] = (
+    end_port: Annotated[Int32 | None, about("Last port of a range that starts at port.", zero_matters=True)] = None
+    port: Annotated[IntOrString | None, about("Port number or name on the destination pod. Unset means all ports.")] = (
         None
     )
     protocol: Annotated[str | None, about("TCP, UDP or SCTP.")] = None
@@ -58,27 +58,29 @@ class NetworkPolicyPort(ApiStruct, frozen=True, kw_only=True):
 class NetworkPolicyIngressRule(ApiStruct, frozen=True, kw_only=True):
     """A NetworkPolicyIngressRule allows incoming traffic from its peers to its ports."""
 
-    from_: Annotated[tuple[NetworkPolicyPeer, ...], about("Who may come; everybody unless set.")] = ()
-    ports: Annotated[tuple[NetworkPolicyPort, ...], about("Ports of the selected pods; all unless set.")] = ()
+    from_: Annotated[tuple[NetworkPolicyPeer, ...], about("Allowed sources. Unset allows all.")] = ()
+    ports: Annotated[tuple[NetworkPolicyPort, ...], about("Allowed ports of the selected pods. Unset allows all.")] = ()
 
 
 class NetworkPolicyEgressRule(ApiStruct, frozen=True, kw_only=True):
     """A NetworkPolicyEgressRule allows outgoing traffic to its peers on its ports."""
 
-    ports: Annotated[tuple[NetworkPolicyPort, ...], about("Ports of those that are reached; all unless set.")] = ()
-    to: Annotated[tuple[NetworkPolicyPeer, ...], about("Whom pods may reach; everybody unless set.")] = ()
+    ports: Annotated[tuple[NetworkPolicyPort, ...], about("Allowed destination ports. Unset allows all.")] = ()
+    to: Annotated[tuple[NetworkPolicyPeer, ...], about("Allowed destinations. Unset allows all.")] = ()
 
 
 class NetworkPolicySpec(ApiStruct, frozen=True, kw_only=True):
     """NetworkPolicySpec selects the pods to isolate and lists the traffic that stays allowed."""
 
-    egress: Annotated[tuple[NetworkPolicyEgressRule, ...], about("What the selected pods may reach.")] = ()
-    ingress: Annotated[tuple[NetworkPolicyIngressRule, ...], about("Who may reach the selected pods.")] = ()
-    pod_selector: Annotated[LabelSelector, about("Pods that the policy is about; all of the namespace if empty.")] = (
-        empty(LabelSelector)
-    )
+    egress: Annotated[tuple[NetworkPolicyEgressRule, ...], about("Allowed outgoing traffic of the selected pods.")] = ()
+    ingress: Annotated[
+        tuple[NetworkPolicyIngressRule, ...], about("Allowed incoming traffic of the selected pods.")
+    ] = ()
+    pod_selector: Annotated[
+        LabelSelector, about("Pods that the policy applies to. Empty selects the whole namespace.")
+    ] = empty(LabelSelector)
     policy_types: Annotated[
-        tuple[str, ...], about("Ingress, Egress or both; unless set Ingress, and Egress if there are rules for it.")
+        tuple[str, ...], about("Ingress, Egress or both. Defaults to Ingress, plus Egress if there are egress rules.")
     ] = ()
 
 
@@ -87,22 +89,22 @@ class NetworkPolicy(Object, frozen=True, kw_only=True):
 
     api_version: str = always("networking.k8s.io/v1")
     kind: str = always("NetworkPolicy")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[NetworkPolicySpec, about("Desired state.")] = empty(NetworkPolicySpec)
 
 
 class NamedPort(msgspec.Struct, frozen=True, order=True):
-    """Name a port of the pods that are reached. Each pod may have another number for it."""
+    """A named port of the destination pods. Its number may differ between pods."""
 
     name: str
     protocol: str
 
 
 class PeerSelection(msgspec.Struct, frozen=True):
-    """Select pods by labels.
+    """A selection of pods by label.
 
-    ``namespace`` is the policy's, for peers that select no namespaces, and else "". With a ``port`` only the pods that
-    have this port are selected, and its number is told along with them.
+    ``namespace`` is the policy's namespace if the peer has no namespace selector, and "" otherwise. If ``port`` is set,
+    only pods with that named port are selected, and its number is sent with each pod.
     """
 
     namespace: str
@@ -117,26 +119,28 @@ class PeerSelection(msgspec.Struct, frozen=True):
 
 
 class PolicyPeer(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
-    """Hold the addresses of one pod, and the numbers of the selection's port if it names one."""
+    """The IP addresses of one pod, and the numbers of the selection's named port, if any."""
 
     ips: tuple[str, ...]
     ports: tuple[int, ...] = ()
 
 
 class PeerSet(Object, frozen=True, kw_only=True):
-    """Hold the pods of one node that a peer selection selects. The selection's id is the name, the node is the
-    namespace. It is not stored, only sent to nodes."""
+    """The pods on one node that match a peer selection. It is only sent to nodes and never stored.
+
+    The name is the selection's ID and the namespace is the node's name.
+    """
 
     kind: str = always("PeerSet")
-    metadata: Annotated[ObjectMeta, about("Which selection, on which node.")] = empty(ObjectMeta)
-    peers: Annotated[tuple[PolicyPeer, ...], about("The pods.")] = ()
+    metadata: Annotated[ObjectMeta, about("Identifies the selection and the node.")] = empty(ObjectMeta)
+    peers: Annotated[tuple[PolicyPeer, ...], about("The matching pods.")] = ()
 
 
 ALL_PODS = LabelSelector()
 
 
 def peer_selection(namespace: str, peer: NetworkPolicyPeer, port: NamedPort | None = None) -> PeerSelection | None:
-    """Return the pods that a peer of a policy in ``namespace`` selects, or None for a block of addresses."""
+    """Return the pod selection for a peer of a policy in ``namespace``, or None for an IP block."""
     if peer.ip_block is not None:
         return None
     own = namespace if peer.namespace_selector is None else ""
@@ -144,21 +148,23 @@ def peer_selection(namespace: str, peer: NetworkPolicyPeer, port: NamedPort | No
 
 
 def peer_selections(policy: NetworkPolicy) -> Iterator[PeerSelection]:
-    """Yield every selection that a node needs to carry out ``policy``."""
+    """Yield every selection that a node needs to enforce ``policy``."""
     namespace, types = policy.metadata.namespace, policy_types(policy.spec)
     if INGRESS in types:
-        for coming in policy.spec.ingress:
-            yield from filter(None, (peer_selection(namespace, peer) for peer in coming.from_))
+        for ingress_rule in policy.spec.ingress:
+            yield from filter(None, (peer_selection(namespace, peer) for peer in ingress_rule.from_))
     if EGRESS in types:
-        for going in policy.spec.egress:
-            names = named_ports(going.ports)
-            if len(names) < len(going.ports) or not going.ports:
-                yield from filter(None, (peer_selection(namespace, peer) for peer in going.to))
+        for egress_rule in policy.spec.egress:
+            names = named_ports(egress_rule.ports)
+            if len(names) < len(egress_rule.ports) or not egress_rule.ports:
+                yield from filter(None, (peer_selection(namespace, peer) for peer in egress_rule.to))
             for name in names:
-                yield from filter(None, (peer_selection(namespace, peer, name) for peer in going.to or (ALL_PEERS,)))
+                yield from filter(
+                    None, (peer_selection(namespace, peer, name) for peer in egress_rule.to or (ALL_PEERS,))
+                )
 
 
-# Every pod of the cluster: who is meant by a named port without peers.
+# Every pod in the cluster. An egress rule with a named port and no peers refers to these.
 ALL_PEERS = NetworkPolicyPeer(namespace_selector=LabelSelector())
 
 
@@ -189,13 +195,13 @@ _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 def check_network_policy(errors: FieldErrors, policy: NetworkPolicy) -> None:
     spec = policy.spec
     check_selector(errors, spec.pod_selector, "spec.podSelector")
-    for coming, path in _numbered(spec.ingress, "spec.ingress"):
-        _check_ports(errors, coming.ports, path)
-        for peer, field_path in _numbered(coming.from_, f"{path}.from"):
+    for ingress_rule, path in _numbered(spec.ingress, "spec.ingress"):
+        _check_ports(errors, ingress_rule.ports, path)
+        for peer, field_path in _numbered(ingress_rule.from_, f"{path}.from"):
             _check_peer(errors, peer, field_path)
-    for going, path in _numbered(spec.egress, "spec.egress"):
-        _check_ports(errors, going.ports, path)
-        for peer, field_path in _numbered(going.to, f"{path}.to"):
+    for egress_rule, path in _numbered(spec.egress, "spec.egress"):
+        _check_ports(errors, egress_rule.ports, path)
+        for peer, field_path in _numbered(egress_rule.to, f"{path}.to"):
             _check_peer(errors, peer, field_path)
     if len(spec.policy_types) > 2:
         errors.invalid("spec.policyTypes", list(spec.policy_types), "must not have more than two items")
@@ -214,7 +220,7 @@ def _check_ports(errors: FieldErrors, ports: tuple[NetworkPolicyPort, ...], path
         if port.end_port is None:
             continue
         if not isinstance(number, int):
-            errors.invalid(f"{field_path}.endPort", port.end_port, "may only be set where port is a number")
+            errors.invalid(f"{field_path}.endPort", port.end_port, "may only be set when port is a number")
         elif problem := syntax.port(port.end_port):
             errors.invalid(f"{field_path}.endPort", port.end_port, problem)
         elif port.end_port < number:
@@ -254,7 +260,7 @@ def _network(errors: FieldErrors, text: str, path: str) -> _Network | None:
             raise ValueError
         return parse_network(text, strict=False)
     except ValueError:
-        errors.invalid(path, text, "must be a valid network with its prefix length (such as 10.9.8.0/24)")
+        errors.invalid(path, text, "must be a valid CIDR (such as 10.9.8.0/24)")
         return None
 
 
@@ -267,7 +273,7 @@ def _numbered(items: tuple[T, ...], path: str) -> Iterator[tuple[T, str]]:
 
 
 def _network_policy_row(policy: NetworkPolicy, now: dt.datetime) -> list[Cell]:
-    """Return the cells of a NetworkPolicy. An empty selector, which selects every pod, is shown as kubectl shows it."""
+    """Return the table row. As in kubectl, an empty selector, which selects every pod, is shown as <none>."""
     selector = str(selectors.from_object(policy.spec.pod_selector)) or NONE
     return [policy.metadata.name, selector, age(policy.metadata.creation_timestamp, now)]
 
@@ -279,7 +285,7 @@ KINDS: tuple[Kind, ...] = (
         generation=True,
         defaults=default_network_policy,
         validate=check_network_policy,
-        columns=(NAME, Column("Pod-Selector", "Labels of the pods that the policy is about."), AGE),
+        columns=(NAME, Column("Pod-Selector", "Labels of the pods that the policy applies to."), AGE),
         row=_network_policy_row,
     ),
 )

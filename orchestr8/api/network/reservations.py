@@ -1,7 +1,7 @@
-"""List the ports and addresses that belong to hosts and masters, which no Service and no pod may take. Pure.
+"""The ports and addresses reserved for hosts and masters, which no Service or pod may use. Pure.
 
-Whoever redirects it cuts nodes off from their masters, or people from their hosts. The API refuses such claims, and
-each node leaves them out of its rules once more, whatever the stored objects say.
+Redirecting them would cut nodes off from their masters, or administrators from their hosts. The API rejects objects
+that claim them, and each node also omits them from its rules, regardless of what the stored objects say.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.cluster.settings import ClusterSettings
 from orchestr8.api.network.service import EndpointSlice
 
-API_SERVICE = ("default", "kubernetes")  # namespace and name; its slice of the same name holds the masters' API
+API_SERVICE = ("default", "kubernetes")  # namespace and name; the EndpointSlice of this name lists the masters
 _SSH, _API, _RPC = 22, 6443, 7443
 _EVERYWHERE = ("0.0.0.0/0", "::/0")
 
 
 class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold the ports and addresses that belong to hosts and masters.
+    """The ports and addresses reserved for hosts and masters.
 
-    ``ports`` has the protocol and number of ports that are reserved on every host. ``nodes`` and ``masters`` have
-    addresses; a host that is both is among the nodes. The last field has the ranges that ``spec.externalIPs`` may be
-    from. The ``refuses`` methods return the reason for whoever asks for a port or address, or "".
+    ``ports`` holds the protocol and number of the ports reserved on every host. ``nodes`` and ``masters`` hold
+    addresses; a host that is both counts as a node. ``external_ranges`` are the CIDRs allowed in ``spec.externalIPs``.
+    The ``refuses`` methods return why a port or address is rejected, or "" if it is allowed.
     """
 
     ports: frozenset[tuple[str, int]] = frozenset({("TCP", _SSH), ("TCP", _API), ("TCP", _RPC)})
@@ -36,33 +36,33 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
     external_ranges: tuple[str, ...] = ()
 
     def refuses_port(self, protocol: str, port: int) -> str:
-        """Check a port of a node: a hostPort, a nodePort, or a load balancer's port on the nodes' own addresses."""
+        """Check a node port: a hostPort, a nodePort, or a load balancer's port on the nodes' addresses."""
         if (protocol, port) not in self.ports:
             return ""
-        return f"port {port}/{protocol} of a node is the host's own (SSH, the masters or the network between nodes)"
+        return f"port {port}/{protocol} is reserved on nodes (for SSH, the masters or the overlay network)"
 
     def refuses(self, address: str, protocol: str, port: int) -> str:
-        """Check an address and port under which a Service is to be reached from outside."""
+        """Check an external address and port of a Service."""
         if why := self.refuses_address(address):
             return why
         return self.refuses_port(protocol, port) if _canonical(address) in self.nodes else ""
 
     def refuses_address(self, address: str) -> str:
-        """Check an address under which a Service is to be reached from outside, whatever its port."""
+        """Check an external address of a Service, regardless of the port."""
         if why := special_purpose_problem(address):
             return f"{address} {why}"
         return f"{address} is the address of a master" if _canonical(address) in self.masters else ""
 
     def refuses_external(self, address: str) -> str:
-        """Check one of ``spec.externalIPs``, for which the cluster's operator answers."""
+        """Check an entry of ``spec.externalIPs`` against the ranges that the operator allows."""
         try:
             if any(parse_address(address) in parse_network(each) for each in self.external_ranges):
                 return ""
         except ValueError:
             pass
         return (
-            f"{address} is in none of the ranges that this cluster allows; whoever runs it can allow one:"
-            " orchestr8 edit clustersettings cluster, spec.network.externalIPRanges"
+            f"{address} is not in any range that this cluster allows; an administrator can add one to "
+            "spec.network.externalIPRanges with: orchestr8 edit clustersettings cluster"
         )
 
     def is_host(self, address: str) -> bool:
@@ -76,10 +76,10 @@ def host_reservations(
     masters: Iterable[str] = (),
     own_ports: Iterable[int] = (),
 ) -> HostReservations:
-    """Return what the cluster reserves for its hosts.
+    """Return the ports and addresses that the cluster reserves for its hosts.
 
-    ``api`` is the slice of ``API_SERVICE``. ``masters`` are further addresses of masters; host names in it are ignored.
-    ``own_ports`` are TCP ports of this host, or of the masters, besides the usual ones.
+    ``api`` is the EndpointSlice of ``API_SERVICE``. ``masters`` are additional master addresses; host names are
+    ignored. ``own_ports`` are additional TCP ports of this host or of the masters.
     """
     network = settings.spec.network
     is_hardened = settings.spec.security.defaults == HARDENED
@@ -98,7 +98,7 @@ def host_reservations(
 
 
 def special_purpose_problem(address: str) -> str:
-    """Return why the address cannot be that of a single host, in Kubernetes' words, or ""."""
+    """Return why the address cannot belong to a single host, in Kubernetes' wording, or ""."""
     try:
         parsed = parse_address(address)
     except ValueError:
@@ -115,7 +115,7 @@ def special_purpose_problem(address: str) -> str:
 
 
 def _canonical(address: str) -> str:
-    """Return the address in its canonical form, or "" for text that is no address."""
+    """Return the address in canonical form, or "" if it is not an IP address."""
     try:
         return str(parse_address(address))
     except ValueError:

@@ -1,4 +1,4 @@
-"""Fill in and validate Services, and show them in tables. Addresses are assigned elsewhere (controllers)."""
+"""Defaults, validation and table columns for Services. Addresses are allocated elsewhere, by controllers."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def default_service(service: Service) -> Service:
         client_ip = fill(config.client_ip or ClientIPConfig(), timeout_seconds=AFFINITY_SECONDS)
         spec = change(spec, session_affinity_config=SessionAffinityConfig(client_ip=client_ip))
     elif spec.session_affinity == "None":
-        spec = change(spec, session_affinity_config=None)  # left over from before
+        spec = change(spec, session_affinity_config=None)  # left over from an earlier ClientIP setting
     if spec.type != "ExternalName":
         spec = _default_internal(spec)
     return change(service, spec=spec)
 
 
 def default_service_status(service: Service) -> Service:
-    """Return the Service with the mode VIP for each address of its load balancer that has none."""
+    """Return the Service with ipMode defaulted to VIP for each load balancer IP."""
     balancer = service.status.load_balancer
     ingress = tuple(fill(each, ip_mode="VIP") if each.ip else each for each in balancer.ingress)
     return change(service, status=change(service.status, load_balancer=change(balancer, ingress=ingress)))
@@ -62,14 +62,14 @@ def _default_internal(spec: ServiceSpec) -> ServiceSpec:
 
 
 def carry_over_service(old: Service, new: Service) -> Service:
-    """Return ``new`` with the addresses and node ports of ``old`` that it leaves out, as far as its type has them."""
+    """Return ``new`` with the IP addresses and node ports of ``old`` that it omits, if its type has them."""
     before, after = old.spec, new.spec
     if before.type == "LoadBalancer" != after.type:
         new = change(new, status=change(new.status, load_balancer=LoadBalancerStatus()))
     if before.type == "ExternalName":
         return new
     if after.type == "ExternalName":
-        return change(new, spec=_without_what_the_type_lost(before, after))
+        return change(new, spec=_drop_type_dependent_fields(before, after))
     if before.cluster_ip and not after.cluster_ip:
         after = change(after, cluster_ip=before.cluster_ip, cluster_ips=after.cluster_ips or before.cluster_ips)
     if not after.ip_family_policy:
@@ -88,29 +88,29 @@ def carry_over_service(old: Service, new: Service) -> Service:
         after = change(after, ports=ports)
     if before.health_check_node_port and not after.health_check_node_port and after.needs_health_check_port:
         after = change(after, health_check_node_port=before.health_check_node_port)
-    return change(new, spec=_without_what_the_type_lost(before, after))
+    return change(new, spec=_drop_type_dependent_fields(before, after))
 
 
-def _without_what_the_type_lost(before: ServiceSpec, after: ServiceSpec) -> ServiceSpec:
-    """Remove unchanged fields that only the old type could have: a patch of ``type`` alone means that.
+def _drop_type_dependent_fields(before: ServiceSpec, after: ServiceSpec) -> ServiceSpec:
+    """Clear unchanged fields that are valid only for the old type, so that patching just ``type`` works.
 
     Source: Kubernetes, "type-dependent fields" of Service updates.
     """
-    lost: list[str] = []
+    dropped: list[str] = []
     if before.type == "LoadBalancer" and after.type != "LoadBalancer":
-        lost += ["allocate_load_balancer_node_ports", "load_balancer_class", "load_balancer_source_ranges"]
+        dropped += ["allocate_load_balancer_node_ports", "load_balancer_class", "load_balancer_source_ranges"]
     if before.needs_health_check_port and not after.needs_health_check_port:
-        lost.append("health_check_node_port")
+        dropped.append("health_check_node_port")
     if after.type in ("ClusterIP", "ExternalName") and not after.external_ips:
-        lost.append("external_traffic_policy")
+        dropped.append("external_traffic_policy")
     if after.type == "ExternalName":
-        lost += ["cluster_ip", "cluster_ips", "internal_traffic_policy", "ip_families", "ip_family_policy"]
+        dropped += ["cluster_ip", "cluster_ips", "internal_traffic_policy", "ip_families", "ip_family_policy"]
     if after.type in ("ClusterIP", "ExternalName"):
         old_ports = {port.node_port for port in before.ports}
         ports = tuple(change(port, node_port=None) if port.node_port in old_ports else port for port in after.ports)
         after = change(after, ports=ports)
     empty = ServiceSpec()
-    same = [name for name in lost if getattr(before, name) == getattr(after, name)]
+    same = [name for name in dropped if getattr(before, name) == getattr(after, name)]
     return change(after, **{name: getattr(empty, name) for name in same})
 
 
@@ -149,7 +149,7 @@ def check_service(errors: FieldErrors, service: Service) -> None:
 
 
 def check_service_update(errors: FieldErrors, old: Service, new: Service) -> None:
-    """Check that a Service keeps its address and its load balancer's class."""
+    """Check that a Service keeps its cluster IP and its load balancer class."""
     if (
         old.spec.type == new.spec.type == "LoadBalancer"
         and old.spec.load_balancer_class != new.spec.load_balancer_class
@@ -191,9 +191,9 @@ def _check_families(errors: FieldErrors, spec: ServiceSpec) -> None:
         errors.duplicate("spec.ipFamilies[1]", spec.ip_families[1])
     for name, values in (("ipFamilies", spec.ip_families), ("clusterIPs", spec.cluster_ips)):
         if len(values) > 2:
-            errors.invalid(f"spec.{name}", list(values), "may hold two values at most, one of each family")
+            errors.invalid(f"spec.{name}", list(values), "may contain at most two values, one per IP family")
     if len(spec.cluster_ips) == 2 and (":" in spec.cluster_ips[0]) == (":" in spec.cluster_ips[1]):
-        errors.invalid("spec.clusterIPs", list(spec.cluster_ips), "must be of different families")
+        errors.invalid("spec.clusterIPs", list(spec.cluster_ips), "must be of different IP families")
 
 
 def _check_ports(errors: FieldErrors, spec: ServiceSpec) -> None:
@@ -299,9 +299,9 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             Column("Type", "How the Service is reached."),
-            Column("Cluster-IP", "Address inside the cluster."),
+            Column("Cluster-IP", "IP address inside the cluster."),
             Column("External-IP", "Addresses outside the cluster."),
-            Column("Port(s)", "Ports, with the port of every node after the colon."),
+            Column("Port(s)", "Ports, with any node port after the colon."),
             AGE,
             Column("Selector", "Labels of the pods behind the Service.", priority=1),
         ),

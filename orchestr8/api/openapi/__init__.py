@@ -1,7 +1,8 @@
-"""Generate the API's OpenAPI v3 documents, one for each group and version, from the models and the table of kinds.
+"""Generate the OpenAPI v3 documents, one per group and version, from the models and the registry of kinds.
 
-They serve ``kubectl explain`` (descriptions), ``kubectl apply`` and Helm (a PATCH that takes fieldValidation tells them
-that the server checks fields), and tools that make clients or tests from a schema. Source: Kubernetes, "OpenAPI".
+They provide the descriptions for ``kubectl explain``, and the schemas for tools that generate clients or tests. A PATCH
+operation with a fieldValidation parameter signals to ``kubectl apply`` and Helm that the server validates fields.
+Source: Kubernetes, "OpenAPI".
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ def group_versions() -> tuple[tuple[str, str], ...]:
 
 
 def index(served: Sequence[CustomKind] = ()) -> dict[str, Any]:
-    """Return the answer of ``/openapi/v3``: the path of each document with a hash, by which clients cache it.
+    """Return the response of ``/openapi/v3``: each document's path, with a hash that clients use for caching.
 
-    ``served`` are the custom kinds that exist.
+    ``served`` are the existing custom kinds.
     """
     hashes = {api_path(*each): _hash(*each) for each in group_versions()}
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in served):
@@ -49,7 +50,7 @@ def _hash(group: str, version: str) -> str:
 def text(group: str, version: str) -> bytes:
     """Return the document as JSON.
 
-    Only this is cached: it takes a tenth of the memory. Raises KeyError as ``document`` does.
+    Only this form is cached, because it needs a tenth of the memory. Raises KeyError as ``document`` does.
     """
     return msgspec.json.encode(document(group, version))
 
@@ -63,7 +64,7 @@ def document(group: str, version: str) -> dict[str, Any]:
 
 
 def custom_document(served: Sequence[CustomKind]) -> dict[str, Any]:
-    """Return the document of custom kinds of one group and version. It is not cached: clients do that by its hash."""
+    """Return the document for the custom kinds of one group and version. Only clients cache it, by its hash."""
     return _document(served, custom_schemas(served))
 
 

@@ -1,4 +1,4 @@
-"""Describe the models: one schema for each, with what clients need to know to merge objects."""
+"""OpenAPI schemas of the models, including the extensions that clients need to merge objects."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _SCALARS: dict[str, dict[str, Any]] = {
     "quantity": {"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.api.resource.Quantity"},
     "int-or-string": {"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.util.intstr.IntOrString"},
 }
-# Scalars with a schema of their own, so that clients call them by their names.
+# Scalars that have their own schema, so that clients show them by name.
 _NAMED_SCALARS: dict[str, dict[str, Any]] = {
     "io.k8s.apimachinery.pkg.api.resource.Quantity": {
         "description": "An amount with an optional unit, such as 500m, 2 or 128Mi.",
         "oneOf": [{"type": "string"}, {"type": "number"}],
     },
     "io.k8s.apimachinery.pkg.util.intstr.IntOrString": {
-        "description": "A number, or a text such as a port's name or a percentage.",
+        "description": "An integer, or a string such as a port name or a percentage.",
         "oneOf": [{"type": "integer"}, {"type": "string"}],
         "format": "int-or-string",
     },
@@ -40,7 +40,7 @@ _NAMED_SCALARS: dict[str, dict[str, Any]] = {
 
 
 def schemas_of(served: list[Kind]) -> dict[str, Any]:
-    """Return the schemas of these kinds, of their lists and subresources, and of everything in them."""
+    """Return the schemas of these kinds, their lists and subresources, and all nested models."""
     roots: list[type[ApiStruct]] = [kind.cls for kind in served]
     roots += [sub.cls for kind in served for sub in kind.subresources if sub.cls is not None]
     schemas = {name_of(cls): _schema(cls) for cls in reachable([*roots, meta.DeleteOptions, meta.Status])}
@@ -59,7 +59,7 @@ def custom_schemas(served: Sequence[CustomKind]) -> dict[str, Any]:
 
 
 def _custom_schema(kind: CustomKind) -> dict[str, Any]:
-    """Return the schema of the kind's definition with the fields that every object has."""
+    """Return the schema from the kind's definition, extended with the fields that every object has."""
     document: dict[str, Any] = msgspec.to_builtins(kind.schema)
     properties = {
         **document.get("properties", {}),
@@ -90,7 +90,7 @@ def _schema(cls: type[ApiStruct]) -> dict[str, Any]:
 
 
 def _body_identity(cls: type[ApiStruct]) -> list[dict[str, str]]:
-    """Return the kinds of a body that is no kind of its own. DeleteOptions belong to every group."""
+    """Return the group, version and kind of a body that is not a served kind. DeleteOptions is in every group."""
     if cls is meta.DeleteOptions:
         return [
             {"group": group, "kind": "DeleteOptions", "version": version} for group, version in kinds.group_versions()
@@ -110,7 +110,7 @@ def _identity(kind: Kind) -> dict[str, str]:
 
 def _property(field: FieldInfo) -> dict[str, Any]:
     value = _value(field.shape)
-    if "$ref" in value:  # what stands beside a $ref is ignored
+    if "$ref" in value:  # siblings of $ref are ignored
         value = {"allOf": [value]}
     value["description"] = field.description or _COMMON.get(field.name, "")
     if field.shape.form == "list":
@@ -153,26 +153,26 @@ def _list_schema(kind: Kind) -> dict[str, Any]:
             **type_properties(),
             "metadata": {
                 "allOf": [reference(name_of(meta.ListMeta))],
-                "description": "Where the list stands.",
+                "description": "List metadata, such as the resource version and continue token.",
             },
             "items": {
                 "type": "array",
                 "items": reference(name_of_kind(kind)),
-                "description": "The objects.",
+                "description": "The objects in the list.",
             },
         },
         "x-kubernetes-group-version-kind": [{**_identity(kind), "kind": kind.list_kind}],
     }
 
 
-# Scripts look for the first words of these in `kubectl explain`, so they are Kubernetes'.
-_METADATA = "Standard object's metadata: name, labels, owners and what the server records."
+# The first words match Kubernetes', because scripts search for them in the output of `kubectl explain`.
+_METADATA = "Standard object's metadata: name, labels, owners and system-managed fields."
 _COMMON = {
-    "apiVersion": "APIVersion defines by group and version which schema the object has.",
-    "kind": "What kind of object it is.",
+    "apiVersion": "APIVersion defines the group and version of the object's schema.",
+    "kind": "Kind of the object, such as Pod.",
 }
 
 
 def type_properties() -> dict[str, Any]:
     """Return the schemas of apiVersion and kind, which every object has."""
-    return {name: {"type": "string", "description": words} for name, words in _COMMON.items()}
+    return {name: {"type": "string", "description": description} for name, description in _COMMON.items()}

@@ -1,7 +1,7 @@
-"""Generate the OpenAPI v2 (Swagger) document of the whole API from the documents of version 3.
+"""Generate the OpenAPI v2 (Swagger) document of the whole API from the v3 documents.
 
-Version 2 cannot say "one of" or "may be null". Clients refuse what its schemas do not allow, so a custom kind's schema
-is published without such parts, and without the fields of an object that keeps unknown ones.
+OpenAPI v2 cannot express oneOf or nullable, and clients reject whatever its schemas do not allow. A custom kind's
+schema is therefore published without those parts, and without the properties of objects that preserve unknown fields.
 Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions" (compatibility with OpenAPI V2).
 """
 
@@ -22,24 +22,24 @@ from orchestr8.api.openapi.schemas import type_properties
 
 _Parts = dict[str, msgspec.Raw]
 _NOT_IN_V2 = frozenset({"allOf", "anyOf", "default", "not", "nullable", "oneOf"})
-_KEEPS_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
+_PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 _KINDS = "x-kubernetes-group-version-kind"
-_OF_EVERY_OBJECT = {
+_COMMON_PROPERTIES = {
     **type_properties(),
     "metadata": reference(name_of(ObjectMeta)),
 }
 
 
 def text(custom: Sequence[CustomKind]) -> bytes:
-    """Return the document as JSON, with the built-in kinds and these custom ones."""
+    """Return the document as JSON, with the built-in kinds and the given custom kinds."""
     paths, definitions = map(dict, _built_in())
     if custom:
         document = openapi.custom_document(custom)
         paths |= _paths(document)
         for kind in custom:
             name, schemas = name_of_kind(kind), document["components"]["schemas"]
-            whole = {"type": "object", _KINDS: schemas[name][_KINDS]}
-            definitions[name] = _encoded(whole if schemas[name].get(_KEEPS_UNKNOWN) else _schema(schemas[name]))
+            free_form = {"type": "object", _KINDS: schemas[name][_KINDS]}
+            definitions[name] = _encoded(free_form if schemas[name].get(_PRESERVE_UNKNOWN) else _schema(schemas[name]))
             definitions[f"{name}List"] = _encoded(_schema(schemas[f"{name}List"]))
     info = {"title": "orchestr8", "version": __version__}
     return msgspec.json.encode({"swagger": "2.0", "info": info, "paths": paths, "definitions": definitions})
@@ -47,14 +47,14 @@ def text(custom: Sequence[CustomKind]) -> bytes:
 
 @cache
 def _built_in() -> tuple[_Parts, _Parts]:
-    """Return the paths and definitions of the built-in kinds, encoded: that takes a tenth of the memory."""
+    """Return the paths and definitions of the built-in kinds, encoded because that needs a tenth of the memory."""
     paths: _Parts = {}
     definitions: _Parts = {}
     for group, version in openapi.group_versions():
         document = openapi.document(group, version)
         paths |= _paths(document)
         for name, schema in document["components"]["schemas"].items():
-            # Quantities and ports are texts or numbers, which version 2 calls a string.
+            # Quantity and IntOrString can be strings or numbers, which v2 declares as string.
             definitions[name] = _encoded({"type": "string"} | _schema(schema))
     return paths, definitions
 
@@ -64,20 +64,20 @@ def _encoded(value: Any) -> msgspec.Raw:
 
 
 def _schema(schema: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a schema of version 3 as one of version 2 that allows at least as much."""
+    """Convert a v3 schema to a v2 schema that is at least as permissive."""
     if len(all_of := schema.get("allOf", ())) == 1 and "$ref" in all_of[0]:
         schema = {**schema, **all_of[0]}
     published = {key: value for key, value in schema.items() if key not in _NOT_IN_V2}
     if "$ref" in schema:
         published["$ref"] = f"#/definitions/{schema['$ref'].rpartition('/')[2]}"
-    if schema.get("nullable") or schema.get(_KEEPS_UNKNOWN):
+    if schema.get("nullable") or schema.get(_PRESERVE_UNKNOWN):
         published.pop("items", None)
         published.pop("properties", None)
         if schema.get("nullable") or published.get("type") in ("array", "object"):
             published.pop("type", None)
     required = [name for name in published.pop("required", ()) if not _may_be_null(schema, name)]
-    if schema.get("x-kubernetes-embedded-resource") and not schema.get(_KEEPS_UNKNOWN):
-        published["properties"] = published.get("properties", {}) | _OF_EVERY_OBJECT
+    if schema.get("x-kubernetes-embedded-resource") and not schema.get(_PRESERVE_UNKNOWN):
+        published["properties"] = published.get("properties", {}) | _COMMON_PROPERTIES
         required += [name for name in ("kind", "apiVersion") if name not in required]
     if required:
         published["required"] = required
@@ -90,8 +90,8 @@ def _schema(schema: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _may_be_null(schema: Mapping[str, Any], field: str) -> bool:
-    of_field = schema.get("properties", {}).get(field) or schema.get("additionalProperties")
-    return isinstance(of_field, dict) and bool(of_field.get("nullable"))
+    field_schema = schema.get("properties", {}).get(field) or schema.get("additionalProperties")
+    return isinstance(field_schema, dict) and bool(field_schema.get("nullable"))
 
 
 def _paths(document: Mapping[str, Any]) -> _Parts:

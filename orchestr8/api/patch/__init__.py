@@ -1,7 +1,7 @@
-"""Apply the three patches of the Kubernetes API to plain dicts. The request's content type chooses the patch.
+"""Apply the three patch formats of the Kubernetes API to plain dicts, selected by the request's content type.
 
-None of them knows an object's rules: the result is read, defaulted and validated like any other body.
-Server-side apply, the fourth sort of PATCH, knows who manages which field: see api/apply.
+Patches do not validate: the result is decoded, defaulted and validated like any other request body. Server-side apply,
+the fourth PATCH format, tracks field ownership and is in api/apply.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ CONTENT_TYPES = (JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, APPLY_PATCH)
 
 
 def apply_patch(content_type: str, cls: type[ApiStruct], target: dict[str, Any], patch: Any) -> dict[str, Any]:
-    """Return ``target``, an object of ``cls`` as a plain dict, changed by ``patch``; neither is altered.
+    """Apply ``patch`` to ``target``, an object of ``cls`` as a plain dict. Neither is modified.
 
-    Raises BadRequest when the patch makes no sense or ``content_type`` is none of the first three, and Invalid when a
-    JSON patch does not fit the target or its test failed.
+    Raises BadRequest if the patch is malformed or ``content_type`` is not one of the three formats, and Invalid if a
+    JSON patch does not apply to the target or its test fails.
     """
     match content_type:
         case "application/json-patch+json":
@@ -37,7 +37,7 @@ def apply_patch(content_type: str, cls: type[ApiStruct], target: dict[str, Any],
             return merged
         case "application/strategic-merge-patch+json":
             return strategic_merge_patch(cls, target, patch)
-    raise BadRequest(f"{content_type[:100]!r} is no patch; use one of {', '.join(CONTENT_TYPES[:3])}")
+    raise BadRequest(f"{content_type[:100]!r} is not a supported patch type; use one of {', '.join(CONTENT_TYPES[:3])}")
 
 
 __all__ = [

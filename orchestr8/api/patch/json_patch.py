@@ -17,24 +17,24 @@ _OPERATIONS = ("add", "copy", "move", "remove", "replace", "test")
 
 
 def json_patch(target: dict[str, Any], operations: Any) -> dict[str, Any]:
-    """Return ``target`` changed by a list of operations; neither is altered. Raises BadRequest and Invalid."""
+    """Apply a list of operations to ``target`` without modifying either. Raises BadRequest and Invalid."""
     _check(operations)
     document: Any = msgspec.json.decode(msgspec.json.encode(target))
     copied_bytes = 0
     for index, operation in enumerate(operations):
         try:
-            if operation["op"] == "copy":  # the only one that can grow a document exponentially
+            if operation["op"] == "copy":  # the only operation that can grow a document exponentially
                 copied_bytes += _size_bytes(jsonpointer.resolve_pointer(document, operation["from"]))
                 if copied_bytes > HTTP_BODY_BYTES:
                     raise Invalid(f"the patch copies more than {HTTP_BODY_BYTES} bytes")
-            # Go's library takes a value that is not there for null.
+            # Go's library treats a missing value as null.
             document = jsonpatch.JsonPatch([{"value": None, **operation}]).apply(document, in_place=True)
         except jsonpatch.JsonPatchTestFailed as error:
             raise Invalid(f"operation {index}: testing path {operation['path']} failed") from error
         except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError) as error:
             raise Invalid(f"operation {index} ({operation['op']} {operation['path']}): {error}") from error
     if not isinstance(document, dict):
-        raise Invalid("the patch leaves no JSON object")
+        raise Invalid("the result of the patch is not a JSON object")
     check_depth(document)
     return document
 
@@ -56,6 +56,6 @@ def _check(operations: Any) -> None:
 
 
 def _size_bytes(value: Any) -> int:
-    """Return the size of the value's JSON. Raises BadRequest for one that is nested too deeply."""
+    """Return the size of the value's JSON. Raises BadRequest if it is nested too deeply."""
     check_depth(value)
     return len(msgspec.json.encode(value))

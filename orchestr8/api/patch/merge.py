@@ -6,7 +6,7 @@ from typing import Any
 
 
 def merge_patch(target: Any, patch: Any) -> Any:
-    """Return ``target`` changed by ``patch``; neither is altered."""
+    """Apply ``patch`` to ``target`` without modifying either."""
     if not isinstance(patch, dict):
         return patch
     merged = dict(target) if isinstance(target, dict) else {}

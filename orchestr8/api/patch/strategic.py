@@ -1,8 +1,9 @@
-"""Apply a strategic merge patch: a merge patch that merges lists of keyed items item by item.
+"""Apply a strategic merge patch: a merge patch that merges keyed lists item by item.
 
-The models say which lists merge and by which key. Directives: ``$patch`` (delete, replace), ``$retainKeys``,
-``$setElementOrder/LIST``, ``$deleteFromPrimitiveList/LIST``. Source: the Kubernetes page "Update API Objects in Place
-Using kubectl patch" and the community design page on strategic merge; kubectl itself is the oracle in the tests.
+The models declare which lists are merged, and by which key. Supported directives: ``$patch`` (delete, replace),
+``$retainKeys``, ``$setElementOrder/LIST`` and ``$deleteFromPrimitiveList/LIST``. Sources: the Kubernetes page "Update
+API Objects in Place Using kubectl patch" and the community design page on strategic merge. The tests use kubectl as the
+oracle.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ _REMOVE = "$deleteFromPrimitiveList/"
 
 
 def strategic_merge_patch(cls: type[ApiStruct] | None, target: dict[str, Any], patch: Any) -> dict[str, Any]:
-    """Return ``target``, an object of ``cls``, changed by ``patch``; neither is altered.
+    """Apply ``patch`` to ``target``, an object of ``cls``, without modifying either.
 
-    Without ``cls`` nothing is known of the object, and lists in it are replaced. Raises BadRequest naming the field.
+    Without ``cls``, there are no merge keys and all lists are replaced. Raises BadRequest with the field's path.
     """
     if not isinstance(patch, dict):
         raise BadRequest("a strategic merge patch must be a JSON object")
@@ -33,7 +34,7 @@ def _merge_object(
 ) -> dict[str, Any]:
     directive = patch.get("$patch")
     if directive == "replace":
-        return {key: _plain(value) for key, value in patch.items() if key != "$patch" and value is not None}
+        return {key: _strip_directives(value) for key, value in patch.items() if key != "$patch" and value is not None}
     if directive == "delete":
         return {}
     if directive is not None:
@@ -58,7 +59,7 @@ def _merge_object(
 
 
 def _changed_fields(patch: dict[str, Any]) -> list[str]:
-    """Return the fields that a patch says something about, with or without a directive, in its order."""
+    """Return the fields that the patch mentions, directly or in a directive, in patch order."""
     names: dict[str, None] = {}
     for key in patch:
         name = key.removeprefix(_ORDER).removeprefix(_REMOVE)
@@ -68,7 +69,7 @@ def _changed_fields(patch: dict[str, Any]) -> list[str]:
 
 
 def _retain_keys(target: dict[str, Any], patch: dict[str, Any], path: str) -> dict[str, Any]:
-    """Return a copy of ``target`` without what ``$retainKeys`` leaves out, such as a union's other members."""
+    """Return a copy of ``target`` with only the keys in ``$retainKeys``, which clears a union's other members."""
     retained = patch.get("$retainKeys")
     if retained is None:
         return dict(target)
@@ -76,25 +77,27 @@ def _retain_keys(target: dict[str, Any], patch: dict[str, Any], path: str) -> di
         raise BadRequest(f"{path or 'patch'}: $retainKeys must be a list of field names")
     for key, value in patch.items():
         if not key.startswith("$") and value is not None and key not in retained:
-            raise BadRequest(f"{path or 'patch'}: field {key!r} is set and missing in $retainKeys")
+            raise BadRequest(f"{path or 'patch'}: field {key!r} is set but not listed in $retainKeys")
     return {key: value for key, value in target.items() if key in retained}
 
 
 def _merge_value(field: FieldInfo | None, target: Any, patch: dict[str, Any], path: str) -> Any:
     cls = field.shape.cls if field is not None and field.shape.form == "object" else None
     if field is not None and field.strategy == "replace":
-        return _plain(patch)
+        return _strip_directives(patch)
     if not isinstance(target, dict):
-        return {} if patch.get("$patch") == "delete" else _plain(patch)
+        return {} if patch.get("$patch") == "delete" else _strip_directives(patch)
     return _merge_object(cls, target, patch, path)
 
 
-def _plain(value: Any) -> Any:
-    """Return a part of a patch that has no counterpart in the target, without directives, nulls and items to delete."""
+def _strip_directives(value: Any) -> Any:
+    """Strip directives, nulls and deleted items from a part of the patch that has no counterpart in the target."""
     if isinstance(value, dict):
-        return {key: _plain(item) for key, item in value.items() if not key.startswith("$") and item is not None}
+        return {
+            key: _strip_directives(item) for key, item in value.items() if not key.startswith("$") and item is not None
+        }
     if isinstance(value, list):
-        return [_plain(item) for item in value if not (isinstance(item, dict) and "$patch" in item)]
+        return [_strip_directives(item) for item in value if not (isinstance(item, dict) and "$patch" in item)]
     return value
 
 
@@ -104,42 +107,42 @@ def _plain(value: Any) -> Any:
 def _merge_list(
     field: FieldInfo | None, target: Any, patch: Any, order: Any, removed: Any, path: str
 ) -> list[Any] | None:
-    """Return the merged list, or None when there was none and the patch only orders or removes items."""
+    """Return the merged list, or None if there was no list and the patch only orders or removes items."""
     for name, value in (("the list", patch), ("$setElementOrder", order), ("$deleteFromPrimitiveList", removed)):
         if value is not None and not isinstance(value, list):
             raise BadRequest(f"{path}: {name} must be a list")
     if not isinstance(target, list):
-        return _plain(patch) if patch is not None else None
+        return _strip_directives(patch) if patch is not None else None
     strategies = (field.strategy or "").split(",") if field is not None else []
     if "merge" not in strategies:
-        return _plain(patch) if patch is not None else target
+        return _strip_directives(patch) if patch is not None else target
     assert field is not None
     if removed is not None:
         target = [item for item in target if item not in removed]
     if field.merge_key is None:
         if not _are_scalars((*target, *(patch or ()), *(order or ()))):
-            raise BadRequest(f"{path}: items must be plain values")
+            raise BadRequest(f"{path}: items must be scalar values")
         merged = list(dict.fromkeys((*target, *(patch or ()))))
-        return _ordered(merged, order if order is not None else patch or (), target, None)
+        return _reorder(merged, order if order is not None else patch or (), target, None)
     item_cls = field.shape.item.cls if field.shape.item is not None else None
     merged, patched_keys = _merge_items(item_cls, target, patch or [], field.merge_key, path)
     if order is not None:
         ordered_keys = [_key(item, field.merge_key, path) for item in order]
         _check_order(patched_keys, ordered_keys, path)
-        # As in kubectl: with $setElementOrder, new items take the places of deleted ones, behind all that stay.
-        before = target if _replaces(patch) else merged[: len(target)]
-        return _ordered(merged, ordered_keys, before, field.merge_key)
-    return merged if patch is None else _ordered(merged, patched_keys, target, field.merge_key)
+        # As in kubectl: with $setElementOrder, new items take the positions of deleted items, after all kept items.
+        before = target if _has_replace_directive(patch) else merged[: len(target)]
+        return _reorder(merged, ordered_keys, before, field.merge_key)
+    return merged if patch is None else _reorder(merged, patched_keys, target, field.merge_key)
 
 
-def _replaces(patch: list[Any] | None) -> bool:
+def _has_replace_directive(patch: list[Any] | None) -> bool:
     return any(item.get("$patch") == "replace" for item in patch or ())
 
 
 def _merge_items(
     cls: type[ApiStruct] | None, target: list[Any], patch: list[Any], merge_key: str, path: str
 ) -> tuple[list[Any], list[Any]]:
-    """Return the merged items, followed by the new ones, and the keys that the patch names, in its order."""
+    """Return the merged items followed by the new items, and the keys that the patch lists, in patch order."""
     merged = list(target)
     additions: list[dict[str, Any]] = []
     for index, item in enumerate(patch):
@@ -155,7 +158,7 @@ def _merge_items(
                 merged = [other for other in merged if other.get(merge_key) != key]
             case other:
                 raise BadRequest(f"{path}[{index}]: unknown $patch directive {other!r}; use delete or replace")
-    if _replaces(patch):
+    if _has_replace_directive(patch):
         merged = []
     positions = {item.get(merge_key): index for index, item in reversed(list(enumerate(merged)))}
     patched_keys = []
@@ -165,7 +168,7 @@ def _merge_items(
         position = positions.get(key)
         if position is None:
             positions[key] = len(merged)
-            merged.append(_plain(item))
+            merged.append(_strip_directives(item))
         else:
             merged[position] = _merge_object(cls, merged[position], item, f"{path}[{index}]")
     return merged, patched_keys
@@ -188,8 +191,8 @@ def _check_order(patched: Sequence[Any], order: Sequence[Any], path: str) -> Non
             raise BadRequest(f"{path}: the order of the patch's items does not match $setElementOrder")
 
 
-def _ordered(merged: list[Any], order: Sequence[Any], before: list[Any], merge_key: str | None) -> list[Any]:
-    """Put the items named in ``wanted`` in that order, and keep the other items where they were around them."""
+def _reorder(merged: list[Any], order: Sequence[Any], before: list[Any], merge_key: str | None) -> list[Any]:
+    """Sort the items listed in ``order``, and keep the other items in their previous positions around them."""
 
     def key_of(item: Any) -> Any:
         return item.get(merge_key) if merge_key is not None and isinstance(item, dict) else item

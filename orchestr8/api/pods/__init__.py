@@ -1,1 +1,1 @@
-"""Define pods: their models, defaults, rules, and what is computed of them."""
+"""Pods: models, defaults, validation and derived values."""

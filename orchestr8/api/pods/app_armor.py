@@ -1,6 +1,6 @@
-"""Turn the annotations that named AppArmor profiles before there was a field into that field.
+"""Convert the legacy AppArmor annotations to the appArmorProfile field.
 
-Source: Kubernetes, "Restrict a Container's Access to Resources with AppArmor", and its API server's answers.
+Sources: Kubernetes, "Restrict a Container's Access to Resources with AppArmor", and its API server's behaviour.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ _TYPES = {"runtime/default": "RuntimeDefault", "unconfined": "Unconfined"}
 
 
 def spec_with_annotated_profiles(pod: Pod | PodTemplateSpec) -> PodSpec:
-    """Return the spec that a new pod gets. A container's own field wins, and the pod's profile is not repeated."""
+    """Return the spec for a new pod. A container's own field wins, and the pod's profile is not repeated."""
     annotations, spec = pod.metadata.annotations, pod.spec
     if not any(key.startswith(_PREFIX) for key in annotations):
         return spec
@@ -36,5 +36,5 @@ def spec_with_annotated_profiles(pod: Pod | PodTemplateSpec) -> PodSpec:
 def _profile(text: str) -> AppArmorProfile | None:
     if text in _TYPES:
         return AppArmorProfile(type=_TYPES[text])
-    place, _, name = text.partition("/")
-    return AppArmorProfile(type="Localhost", localhost_profile=name) if place == "localhost" and name else None
+    source, _, name = text.partition("/")
+    return AppArmorProfile(type="Localhost", localhost_profile=name) if source == "localhost" and name else None

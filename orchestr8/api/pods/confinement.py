@@ -1,4 +1,4 @@
-"""Validate what a pod shares with its node and how it is confined: namespaces, host names, sysctls and profiles.
+"""Validate a pod's isolation from its node: namespaces, host names, sysctls and security profiles.
 
 Sources: the Kubernetes API reference "Pod"; "Using sysctls in a Kubernetes Cluster" (the safe list).
 """
@@ -32,7 +32,7 @@ _HOSTNAME_CHARS = 64
 
 
 def is_safe_sysctl(name: str) -> bool:
-    """Return whether a pod can set this kernel parameter without effect on other pods."""
+    """Return whether a pod can set this kernel parameter without affecting other pods."""
     return name.replace("/", ".") in SAFE_SYSCTLS
 
 
@@ -44,7 +44,9 @@ def check_confinement(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     if spec.host_users is False:
         for name, value in (("hostNetwork", spec.host_network), ("hostPID", spec.host_pid), ("hostIPC", spec.host_ipc)):
             if value:
-                errors.forbidden(f"{path}.{name}", "may not be set for a pod with users of its own (hostUsers: false)")
+                errors.forbidden(
+                    f"{path}.{name}", "may not be set for a pod with its own user namespace (hostUsers: false)"
+                )
     _check_hostname(errors, spec, path)
     context = spec.security_context
     if context is not None:
@@ -121,4 +123,4 @@ def _check_hostname(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     if spec.set_hostname_as_fqdn:
         errors.forbidden(field_path, "may not be set together with setHostnameAsFQDN")
     if spec.host_network:
-        errors.forbidden(field_path, "may not be set for a pod on the node's network")
+        errors.forbidden(field_path, "may not be set when hostNetwork is true")

@@ -1,4 +1,4 @@
-"""Define a container: image, command, environment, ports, resources, probes, hooks, mounts and security.
+"""The container models: image, command, environment, ports, resources, probes, hooks, mounts and security.
 
 Import these through ``api.pods.pod``. Source: the Kubernetes API reference, "Pod", section Container.
 """
@@ -24,9 +24,9 @@ class ResourceFieldSelector(ApiStruct, frozen=True, kw_only=True):
 
     ATOMIC: ClassVar[bool] = True
 
-    container_name: Annotated[str | None, about("Container whose resource is meant; the same one unless set.")] = None
-    divisor: Annotated[Quantity | None, about("Unit of the result; 1 unless set.")] = None
-    resource: Annotated[str, about("Which one, such as limits.cpu.")] = always("")
+    container_name: Annotated[str | None, about("Name of the container. Defaults to the current container.")] = None
+    divisor: Annotated[Quantity | None, about("Unit that the value is divided by. Defaults to 1.")] = None
+    resource: Annotated[str, about("Resource to select, such as limits.cpu.")] = always("")
 
 
 class ConfigMapKeySelector(ApiStruct, frozen=True, kw_only=True):
@@ -36,7 +36,9 @@ class ConfigMapKeySelector(ApiStruct, frozen=True, kw_only=True):
 
     key: Annotated[str, about("Key of the entry.")] = always("")
     name: Annotated[str | None, about("Name of the ConfigMap.")] = None
-    optional: Annotated[bool | None, about("Whether it may be missing.", zero_matters=True)] = None
+    optional: Annotated[bool | None, about("Whether the ConfigMap or its key may be missing.", zero_matters=True)] = (
+        None
+    )
 
 
 class SecretKeySelector(ApiStruct, frozen=True, kw_only=True):
@@ -46,7 +48,7 @@ class SecretKeySelector(ApiStruct, frozen=True, kw_only=True):
 
     key: Annotated[str, about("Key of the entry.")] = always("")
     name: Annotated[str | None, about("Name of the Secret.")] = None
-    optional: Annotated[bool | None, about("Whether it may be missing.", zero_matters=True)] = None
+    optional: Annotated[bool | None, about("Whether the Secret or its key may be missing.", zero_matters=True)] = None
 
 
 class FileKeySelector(ApiStruct, frozen=True, kw_only=True):
@@ -55,18 +57,20 @@ class FileKeySelector(ApiStruct, frozen=True, kw_only=True):
     ATOMIC: ClassVar[bool] = True
 
     key: Annotated[str, about("Name of the variable in the file.")] = always("")
-    optional: Annotated[bool | None, about("Whether it may be missing.", zero_matters=True)] = None
+    optional: Annotated[bool | None, about("Whether the file or its key may be missing.", zero_matters=True)] = None
     path: Annotated[str, about("Path of the file in the volume.")] = always("")
     volume_name: Annotated[str, about("Name of the volume.")] = always("")
 
 
 class EnvVarSource(ApiStruct, frozen=True, kw_only=True):
-    """EnvVarSource says where the value of an environment variable comes from."""
+    """EnvVarSource describes where the value of an environment variable comes from."""
 
     config_map_key_ref: Annotated[ConfigMapKeySelector | None, about("An entry of a ConfigMap.")] = None
     field_ref: Annotated[ObjectFieldSelector | None, about("A field of the pod.")] = None
     file_key_ref: Annotated[FileKeySelector | None, about("A variable in a file.")] = None
-    resource_field_ref: Annotated[ResourceFieldSelector | None, about("A resource of a container.")] = None
+    resource_field_ref: Annotated[
+        ResourceFieldSelector | None, about("A resource limit or request of a container.")
+    ] = None
     secret_key_ref: Annotated[SecretKeySelector | None, about("An entry of a Secret.")] = None
 
 
@@ -74,38 +78,38 @@ class EnvVar(ApiStruct, frozen=True, kw_only=True):
     """An EnvVar is an environment variable of a container."""
 
     name: Annotated[str, about("Name of the variable.")] = always("")
-    value: Annotated[str | None, about("Value; $(NAME) stands for another variable.")] = None
-    value_from: Annotated[EnvVarSource | None, about("Where the value comes from, instead of value.")] = None
+    value: Annotated[str | None, about("Value of the variable. $(NAME) expands to another variable.")] = None
+    value_from: Annotated[EnvVarSource | None, about("Source of the value. Cannot be combined with value.")] = None
 
 
 class ConfigMapEnvSource(ApiStruct, frozen=True, kw_only=True):
     """A ConfigMapEnvSource turns all entries of a ConfigMap into environment variables."""
 
     name: Annotated[str | None, about("Name of the ConfigMap.")] = None
-    optional: Annotated[bool | None, about("Whether it may be missing.", zero_matters=True)] = None
+    optional: Annotated[bool | None, about("Whether the ConfigMap may be missing.", zero_matters=True)] = None
 
 
 class SecretEnvSource(ApiStruct, frozen=True, kw_only=True):
     """A SecretEnvSource turns all entries of a Secret into environment variables."""
 
     name: Annotated[str | None, about("Name of the Secret.")] = None
-    optional: Annotated[bool | None, about("Whether it may be missing.", zero_matters=True)] = None
+    optional: Annotated[bool | None, about("Whether the Secret may be missing.", zero_matters=True)] = None
 
 
 class EnvFromSource(ApiStruct, frozen=True, kw_only=True):
-    """An EnvFromSource is a source of many environment variables: a ConfigMap or a Secret."""
+    """An EnvFromSource is a ConfigMap or Secret whose entries become environment variables."""
 
-    config_map_ref: Annotated[ConfigMapEnvSource | None, about("A ConfigMap.")] = None
-    prefix: Annotated[str | None, about("Text put before every name.")] = None
-    secret_ref: Annotated[SecretEnvSource | None, about("A Secret.")] = None
+    config_map_ref: Annotated[ConfigMapEnvSource | None, about("ConfigMap to read variables from.")] = None
+    prefix: Annotated[str | None, about("Prefix added to every variable name.")] = None
+    secret_ref: Annotated[SecretEnvSource | None, about("Secret to read variables from.")] = None
 
 
 class ContainerPort(ApiStruct, frozen=True, kw_only=True):
     """A ContainerPort is a port on which a container listens."""
 
     container_port: Annotated[Int32, about("Port number inside the pod.")] = always(0)
-    host_ip: Annotated[str | None, about("Address of the node to take the port on.")] = None
-    host_port: Annotated[Int32 | None, about("Port of the node that leads to this one.")] = None
+    host_ip: Annotated[str | None, about("Node IP address to bind the host port to.")] = None
+    host_port: Annotated[Int32 | None, about("Port on the node that forwards to this port.")] = None
     name: Annotated[str | None, about("Name by which Services and probes may refer to the port.")] = None
     protocol: Annotated[str | None, about("TCP, UDP or SCTP.", default="TCP")] = None
 
@@ -114,10 +118,10 @@ class ContainerResourceClaim(ApiStruct, frozen=True, kw_only=True):
     """A ContainerResourceClaim names a device claim of the pod that a container uses."""
 
     name: Annotated[str, about("Name of the claim in the pod.")] = always("")
-    request: Annotated[str | None, about("Which request of the claim.")] = None
+    request: Annotated[str | None, about("Name of a request in the claim. Unset means all requests.")] = None
 
 
-ResourceClaim = ContainerResourceClaim  # its name in version 0.1.0, which programs import
+ResourceClaim = ContainerResourceClaim  # alias for the name in version 0.1.0, which user programs import
 
 
 class ResourceRequirements(ApiStruct, frozen=True, kw_only=True):
@@ -126,12 +130,12 @@ class ResourceRequirements(ApiStruct, frozen=True, kw_only=True):
     claims: Annotated[
         tuple[ContainerResourceClaim, ...], about("Device claims that the container uses.", map_keys=("name",))
     ] = ()
-    limits: Annotated[dict[str, Quantity], about("The most that may be used of each resource.")] = {}
-    requests: Annotated[dict[str, Quantity], about("What is set aside of each resource.")] = {}
+    limits: Annotated[dict[str, Quantity], about("Maximum amount of each resource that may be used.")] = {}
+    requests: Annotated[dict[str, Quantity], about("Amount of each resource to reserve.")] = {}
 
 
 class ContainerResizePolicy(ApiStruct, frozen=True, kw_only=True):
-    """A ContainerResizePolicy says whether a container has to restart when one of its resources changes."""
+    """A ContainerResizePolicy specifies whether a container must restart when one of its resources changes."""
 
     resource_name: Annotated[str, about("Name of the resource.")] = always("")
     restart_policy: Annotated[str, about("NotRequired or RestartContainer.")] = always("")
@@ -140,7 +144,7 @@ class ContainerResizePolicy(ApiStruct, frozen=True, kw_only=True):
 class ExecAction(ApiStruct, frozen=True, kw_only=True):
     """An ExecAction runs a command in the container. Exit code 0 is success."""
 
-    command: Annotated[tuple[str, ...], about("Command and arguments; it is not run by a shell.")] = ()
+    command: Annotated[tuple[str, ...], about("Command and arguments. They are not run in a shell.")] = ()
 
 
 class HTTPHeader(ApiStruct, frozen=True, kw_only=True):
@@ -153,73 +157,73 @@ class HTTPHeader(ApiStruct, frozen=True, kw_only=True):
 class HTTPGetAction(ApiStruct, frozen=True, kw_only=True):
     """An HTTPGetAction sends an HTTP GET request. Any status from 200 to 399 is success."""
 
-    host: Annotated[str | None, about("Host to connect to; the pod itself unless set.")] = None
+    host: Annotated[str | None, about("Host to connect to. Defaults to the pod's IP address.")] = None
     http_headers: Annotated[tuple[HTTPHeader, ...], about("Headers of the request.")] = ()
-    path: Annotated[str | None, about("Path.")] = None
-    port: Annotated[IntOrString, about("Port number, or for a probe also the name of a container's port.")] = always(0)
-    protocol: Annotated[str | None, about("Version of HTTP to speak.")] = None
+    path: Annotated[str | None, about("URL path to request.")] = None
+    port: Annotated[IntOrString, about("Port number or, for a probe, the name of a container port.")] = always(0)
+    protocol: Annotated[str | None, about("HTTP version to use.")] = None
     scheme: Annotated[str | None, about("HTTP or HTTPS.")] = None
 
 
 class TCPSocketAction(ApiStruct, frozen=True, kw_only=True):
     """A TCPSocketAction opens a TCP connection. It succeeds when the connection opens."""
 
-    host: Annotated[str | None, about("Host to connect to; the pod itself unless set.")] = None
-    port: Annotated[IntOrString, about("Port number, or for a probe also the name of a container's port.")] = always(0)
+    host: Annotated[str | None, about("Host to connect to. Defaults to the pod's IP address.")] = None
+    port: Annotated[IntOrString, about("Port number or, for a probe, the name of a container port.")] = always(0)
 
 
 class GRPCAction(ApiStruct, frozen=True, kw_only=True):
-    """A GRPCAction asks the gRPC health service of a container."""
+    """A GRPCAction queries a container's gRPC health service."""
 
-    mode: Annotated[str | None, about("How the connection is made.", zero_matters=True)] = None
+    mode: Annotated[str | None, about("Connection mode.", zero_matters=True)] = None
     port: Annotated[Int32, about("Port number.")] = always(0)
-    service: Annotated[str | None, about("Name of the service to ask for.", zero_matters=True)] = None
+    service: Annotated[str | None, about("Name of the service to check.", zero_matters=True)] = None
 
 
 class SleepAction(ApiStruct, frozen=True, kw_only=True):
-    """A SleepAction waits for some seconds."""
+    """A SleepAction waits for a number of seconds."""
 
-    seconds: Annotated[Int64, about("How many seconds.")] = always(0)
+    seconds: Annotated[Int64, about("Number of seconds to wait.")] = always(0)
 
 
 class Probe(ApiStruct, frozen=True, kw_only=True):
-    """A Probe is a check of a container that is repeated as long as the container runs."""
+    """A Probe is a health check that runs periodically while the container is running."""
 
     exec: Annotated[ExecAction | None, about("Runs a command in the container.")] = None
     failure_threshold: Annotated[
-        Int32 | None, about("After how many failures in a row the check has failed; 3 unless set.")
+        Int32 | None, about("Consecutive failures after which the probe fails. Defaults to 3.")
     ] = None
-    grpc: Annotated[GRPCAction | None, about("Asks the gRPC health service.")] = None
+    grpc: Annotated[GRPCAction | None, about("Queries the gRPC health service.")] = None
     http_get: Annotated[HTTPGetAction | None, about("Sends an HTTP GET to the container.")] = None
-    initial_delay_seconds: Annotated[Int32 | None, about("Seconds after the start until the first check.")] = None
-    period_seconds: Annotated[Int32 | None, about("Seconds from check to check; 10 unless set.")] = None
+    initial_delay_seconds: Annotated[
+        Int32 | None, about("Seconds between the container's start and the first check.")
+    ] = None
+    period_seconds: Annotated[Int32 | None, about("Seconds between checks. Defaults to 10.")] = None
     success_threshold: Annotated[
-        Int32 | None, about("After how many successes in a row the check has passed again; 1 unless set.")
+        Int32 | None, about("Consecutive successes after which the probe passes again. Defaults to 1.")
     ] = None
     tcp_socket: Annotated[TCPSocketAction | None, about("Opens a TCP connection to the container.")] = None
     termination_grace_period_seconds: Annotated[
-        Int64 | None, about("Seconds to end after this check has failed; the pod's unless set.", zero_matters=True)
+        Int64 | None, about("Grace period in seconds after this probe fails. Defaults to the pod's.", zero_matters=True)
     ] = None
-    timeout_seconds: Annotated[Int32 | None, about("Seconds after which a check counts as failed; 1 unless set.")] = (
-        None
-    )
+    timeout_seconds: Annotated[Int32 | None, about("Seconds after which a check times out. Defaults to 1.")] = None
 
 
 class LifecycleHandler(ApiStruct, frozen=True, kw_only=True):
-    """A LifecycleHandler is what to do when a container has started or is about to stop."""
+    """A LifecycleHandler is an action that runs after a container starts or before it stops."""
 
     exec: Annotated[ExecAction | None, about("Runs a command in the container.")] = None
     http_get: Annotated[HTTPGetAction | None, about("Sends an HTTP GET to the container.")] = None
-    sleep: Annotated[SleepAction | None, about("Waits.")] = None
+    sleep: Annotated[SleepAction | None, about("Waits for a number of seconds.")] = None
     tcp_socket: Annotated[TCPSocketAction | None, about("Opens a TCP connection to the container.")] = None
 
 
 class Lifecycle(ApiStruct, frozen=True, kw_only=True):
     """Lifecycle holds the hooks that run when a container starts and stops."""
 
-    post_start: Annotated[LifecycleHandler | None, about("Right after the container has started.")] = None
+    post_start: Annotated[LifecycleHandler | None, about("Runs right after the container starts.")] = None
     pre_stop: Annotated[
-        LifecycleHandler | None, about("Before the container is stopped; counts against the grace period.")
+        LifecycleHandler | None, about("Runs before the container is stopped, within the grace period.")
     ] = None
     stop_signal: Annotated[str | None, about("Signal that stops the container.", zero_matters=True)] = None
 
@@ -228,7 +232,7 @@ class Capabilities(ApiStruct, frozen=True, kw_only=True):
     """Capabilities lists the Linux capabilities to add to the default set or to remove from it."""
 
     add: Annotated[tuple[str, ...], about("Capabilities to add.")] = ()
-    drop: Annotated[tuple[str, ...], about("Capabilities to take away.")] = ()
+    drop: Annotated[tuple[str, ...], about("Capabilities to remove.")] = ()
 
 
 class SELinuxOptions(ApiStruct, frozen=True, kw_only=True):
@@ -244,7 +248,9 @@ class SeccompProfile(ApiStruct, frozen=True, kw_only=True):
     """SeccompProfile names the profile that limits which system calls a container may make."""
 
     type: Annotated[str, about("RuntimeDefault, Unconfined or Localhost.")] = always("")
-    localhost_profile: Annotated[str | None, about("File on the node, for type Localhost.", zero_matters=True)] = None
+    localhost_profile: Annotated[
+        str | None, about("Profile file on the node, for type Localhost.", zero_matters=True)
+    ] = None
 
 
 class AppArmorProfile(ApiStruct, frozen=True, kw_only=True):
@@ -263,58 +269,60 @@ class SecurityContext(ApiStruct, frozen=True, kw_only=True):
     app_armor_profile: Annotated[AppArmorProfile | None, about("AppArmor profile.")] = None
     capabilities: Annotated[Capabilities | None, about("Linux capabilities.")] = None
     privileged: Annotated[
-        bool | None, about("Whether the container may do nearly all that the node's root may.", zero_matters=True)
+        bool | None, about("Whether the container has nearly all privileges of root on the node.", zero_matters=True)
     ] = None
     proc_mount: Annotated[str | None, about("How much of /proc is masked: Default or Unmasked.", zero_matters=True)] = (
         None
     )
     read_only_root_filesystem: Annotated[
-        bool | None, about("Whether the container's own file system cannot be written to.", zero_matters=True)
+        bool | None, about("Whether the container's root file system is read-only.", zero_matters=True)
     ] = None
-    run_as_group: Annotated[Int64 | None, about("Numeric group of the processes.", zero_matters=True)] = None
-    run_as_non_root: Annotated[bool | None, about("Refuse to run as user 0.", zero_matters=True)] = None
+    run_as_group: Annotated[Int64 | None, about("Group ID of the processes.", zero_matters=True)] = None
+    run_as_non_root: Annotated[
+        bool | None, about("Fail to start the container if it would run as root (UID 0).", zero_matters=True)
+    ] = None
     run_as_user: Annotated[
-        Int64 | None, about("Numeric user of the processes; the image's unless set.", zero_matters=True)
+        Int64 | None, about("User ID of the processes. Defaults to the image's user.", zero_matters=True)
     ] = None
     se_linux_options: Annotated[SELinuxOptions | None, about("SELinux label.")] = None
-    seccomp_profile: Annotated[SeccompProfile | None, about("Allowed system calls.")] = None
+    seccomp_profile: Annotated[SeccompProfile | None, about("Seccomp profile that restricts system calls.")] = None
     windows_options: Annotated[dict[str, Any] | None, about("Settings for Windows containers.")] = None
 
 
 class VolumeMount(ApiStruct, frozen=True, kw_only=True):
-    """A VolumeMount makes a volume of the pod appear in a container."""
+    """A VolumeMount mounts one of the pod's volumes into a container."""
 
     name: Annotated[str, about("Name of a volume of the pod.")] = always("")
-    bind_mount_options: Annotated[tuple[str, ...], about("Further options of the mount.", list_type="set")] = ()
-    mount_path: Annotated[str, about("Where the volume appears in the container.")] = always("")
-    mount_propagation: Annotated[str | None, about("Whether later mounts are passed on.")] = None
-    read_only: Annotated[bool | None, about("Whether writing is impossible.")] = None
-    recursive_read_only: Annotated[str | None, about("Whether read-only covers mounts below as well.")] = None
+    bind_mount_options: Annotated[tuple[str, ...], about("Additional mount options.", list_type="set")] = ()
+    mount_path: Annotated[str, about("Path in the container at which the volume is mounted.")] = always("")
+    mount_propagation: Annotated[str | None, about("How mounts propagate between host and container.")] = None
+    read_only: Annotated[bool | None, about("Whether the mount is read-only.")] = None
+    recursive_read_only: Annotated[str | None, about("Whether submounts are read-only as well.")] = None
     sub_path: Annotated[str | None, about("Path in the volume to mount, instead of its root.")] = None
-    sub_path_expr: Annotated[str | None, about("Like subPath, with $(NAME) for environment variables.")] = None
+    sub_path_expr: Annotated[str | None, about("Like subPath, but $(NAME) expands to an environment variable.")] = None
 
 
 class VolumeDevice(ApiStruct, frozen=True, kw_only=True):
-    """A VolumeDevice makes a raw block device appear in a container."""
+    """A VolumeDevice maps a raw block device into a container."""
 
     name: Annotated[str, about("Name of a volume of the pod.")] = always("")
-    device_path: Annotated[str, about("Where the device appears in the container.")] = always("")
+    device_path: Annotated[str, about("Path of the device in the container.")] = always("")
 
 
 class Container(ApiStruct, frozen=True, kw_only=True):
     """A Container is one container of a pod."""
 
     name: Annotated[str, about("Name of the container, unique in the pod.")] = always("")
-    args: Annotated[tuple[str, ...], about("Arguments of the command; replaces those of the image.")] = ()
-    command: Annotated[tuple[str, ...], about("Replaces the entry point of the image.")] = ()
-    env: Annotated[tuple[EnvVar, ...], about("Environment variables; they win over envFrom.", merge_key="name")] = ()
-    env_from: Annotated[tuple[EnvFromSource, ...], about("Sources of many environment variables.")] = ()
+    args: Annotated[tuple[str, ...], about("Arguments of the command. Replaces the image's CMD.")] = ()
+    command: Annotated[tuple[str, ...], about("Command to run. Replaces the image's ENTRYPOINT.")] = ()
+    env: Annotated[tuple[EnvVar, ...], about("Environment variables. They override envFrom.", merge_key="name")] = ()
+    env_from: Annotated[tuple[EnvFromSource, ...], about("ConfigMaps and Secrets to read variables from.")] = ()
     image: Annotated[str | None, about("Image to run, such as registry.example/web:1.2.")] = None
     image_pull_policy: Annotated[
-        str | None, about("When the image is pulled: Always, IfNotPresent or Never; by its tag unless set.")
+        str | None, about("When to pull the image: Always, IfNotPresent or Never. The default depends on the tag.")
     ] = None
-    lifecycle: Annotated[Lifecycle | None, about("Hooks around start and stop.")] = None
-    liveness_probe: Annotated[Probe | None, about("When this check fails, the container is started again.")] = None
+    lifecycle: Annotated[Lifecycle | None, about("Hooks that run after start and before stop.")] = None
+    liveness_probe: Annotated[Probe | None, about("Check that restarts the container when it fails.")] = None
     ports: Annotated[
         tuple[ContainerPort, ...],
         about(
@@ -325,40 +333,39 @@ class Container(ApiStruct, frozen=True, kw_only=True):
         Probe | None, about("While this check fails, the pod gets no traffic from Services.")
     ] = None
     resize_policy: Annotated[
-        tuple[ContainerResizePolicy, ...], about("What a change of resources does to the running container.")
+        tuple[ContainerResizePolicy, ...], about("How the running container handles a change of resources.")
     ] = ()
     resources: Annotated[ResourceRequirements | None, about("Requests and limits, such as cpu and memory.")] = None
     restart_policy: Annotated[
-        str | None, about("Always makes an init container a sidecar that keeps running.", zero_matters=True)
+        str | None, about("Always turns an init container into a sidecar that keeps running.", zero_matters=True)
     ] = None
     restart_policy_rules: Annotated[
-        tuple[dict[str, Any], ...], about("Exceptions from restartPolicy by exit code.")
+        tuple[dict[str, Any], ...], about("Exceptions to restartPolicy, by exit code.")
     ] = ()
-    security_context: Annotated[SecurityContext | None, about("Privileges and confinement.")] = None
-    startup_probe: Annotated[Probe | None, about("Until this check has passed, the other checks wait.")] = None
+    security_context: Annotated[SecurityContext | None, about("Privileges and security restrictions.")] = None
+    startup_probe: Annotated[Probe | None, about("Check that must pass before the other probes start.")] = None
     stdin: Annotated[bool | None, about("Whether standard input is kept open.")] = None
-    stdin_once: Annotated[bool | None, about("Whether standard input closes after the first client.")] = None
+    stdin_once: Annotated[bool | None, about("Whether standard input closes when the first client detaches.")] = None
     termination_message_path: Annotated[
-        str | None, about("File whose content becomes the message when the container ends.")
+        str | None, about("File whose content becomes the container's termination message.")
     ] = None
     termination_message_policy: Annotated[str | None, about("File, or FallbackToLogsOnError.")] = None
     tty: Annotated[bool | None, about("Whether the container gets a terminal.")] = None
     volume_devices: Annotated[tuple[VolumeDevice, ...], about("Raw block devices.", merge_key="devicePath")] = ()
     volume_mounts: Annotated[
-        tuple[VolumeMount, ...], about("Volumes of the pod that the container sees.", merge_key="mountPath")
+        tuple[VolumeMount, ...], about("Pod volumes to mount into the container.", merge_key="mountPath")
     ] = ()
-    working_dir: Annotated[str | None, about("Working folder; the image's unless set.")] = None
+    working_dir: Annotated[str | None, about("Working directory. Defaults to the image's.")] = None
 
     @property
     def is_sidecar(self) -> bool:
-        """Return whether this init container runs on beside the main ones, which have no restartPolicy that counts."""
+        """Return whether this init container is a sidecar. The field has no effect on main containers."""
         return self.restart_policy == "Always"
 
 
 class EphemeralContainer(Container, frozen=True, kw_only=True):
-    """An EphemeralContainer is added to a running pod for debugging. It is never restarted, and nothing waits for
-    it."""
+    """An EphemeralContainer is added to a running pod for debugging. It is never restarted or waited for."""
 
     target_container_name: Annotated[
-        str | None, about("Container of the pod whose processes this one sees; its own only unless set.")
+        str | None, about("Container whose processes this container can see. If unset, it sees only its own.")
     ] = None

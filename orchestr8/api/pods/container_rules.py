@@ -25,7 +25,7 @@ from orchestr8.api.pods.pod import (
 
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 ID_MAX = 2**31 - 1
-# What ``env[].valueFrom.fieldRef`` may ask of a pod.
+# Pod fields that ``env[].valueFrom.fieldRef`` can refer to.
 FIELD_PATHS = (
     "metadata.name",
     "metadata.namespace",
@@ -41,14 +41,14 @@ _STANDARD_RESOURCES = ("cpu", "memory", "ephemeral-storage")
 
 
 def check_container(errors: FieldErrors, container: Container, path: str, volumes: Collection[str]) -> None:
-    """Check one container. ``volumes`` has the names of the pod's volumes."""
+    """Check one container. ``volumes`` holds the names of the pod's volumes."""
     if not container.name:
         errors.required(f"{path}.name")
     elif problem := syntax.label(container.name):
         errors.invalid(f"{path}.name", container.name, problem)
     if not container.image:
         errors.required(f"{path}.image")
-    elif container.image != container.image.strip() and "template." not in path:  # tools write placeholders there
+    elif container.image != container.image.strip() and "template." not in path:  # templates may hold placeholders
         errors.invalid(f"{path}.image", container.image, "must not have leading or trailing whitespace")
     errors.one_of(f"{path}.imagePullPolicy", container.image_pull_policy, ("Always", "IfNotPresent", "Never"))
     errors.one_of(
@@ -169,10 +169,14 @@ def check_resources(errors: FieldErrors, resources: ResourceRequirements, path: 
         for name in amounts:
             if "/" not in name and name not in _STANDARD_RESOURCES and not name.startswith("hugepages-"):
                 errors.invalid(f"{path}.{field}[{name}]", name, "must be a standard resource for containers")
-        _check_whole(errors, amounts, f"{path}.{field}")
+        _check_integers(errors, amounts, f"{path}.{field}")
     for name, request in resources.requests.items():
         if quantity.is_extended(name) and resources.limits.get(name) != request:
-            errors.invalid(f"{path}.requests[{name}]", request, f"must be equal to {name} limit: it is not shared")
+            errors.invalid(
+                f"{path}.requests[{name}]",
+                request,
+                f"must be equal to {name} limit: extended resources cannot be overcommitted",
+            )
         limit = resources.limits.get(name)
         if limit is None or not (quantity.is_valid(limit) and quantity.is_valid(request)):
             continue
@@ -180,7 +184,7 @@ def check_resources(errors: FieldErrors, resources: ResourceRequirements, path: 
             errors.invalid(f"{path}.requests", request, f"must be less than or equal to {name} limit of {limit}")
 
 
-def _check_whole(errors: FieldErrors, amounts: Mapping[str, str], path: str) -> None:
+def _check_integers(errors: FieldErrors, amounts: Mapping[str, str], path: str) -> None:
     for name, text in amounts.items():
         if quantity.is_extended(name) and quantity.is_valid(text) and quantity.parse(text).denominator != 1:
             errors.invalid(f"{path}[{name}]", text, "must be an integer")
@@ -251,7 +255,7 @@ def _check_http(errors: FieldErrors, action: HTTPGetAction, path: str) -> None:
         if not header.name or any(character in header.name for character in " \t\r\n:"):
             errors.invalid(f"{path}.httpHeaders[{index}].name", header.name, "must be a valid HTTP header name")
         if any(character in header.value for character in "\r\n"):
-            errors.invalid(f"{path}.httpHeaders[{index}].value", header.value, "must be one line")
+            errors.invalid(f"{path}.httpHeaders[{index}].value", header.value, "must be a single line")
 
 
 def _check_port_reference(errors: FieldErrors, port: int | str, path: str) -> None:
@@ -261,7 +265,7 @@ def _check_port_reference(errors: FieldErrors, port: int | str, path: str) -> No
 
 
 def _check_mounts(errors: FieldErrors, container: Container, path: str, volumes: Collection[str]) -> None:
-    taken: set[str] = set()
+    mount_paths: set[str] = set()
     for index, mount in enumerate(container.volume_mounts):
         item_path = f"{path}[{index}]"
         if not mount.name:
@@ -270,9 +274,9 @@ def _check_mounts(errors: FieldErrors, container: Container, path: str, volumes:
             errors.not_found(f"{item_path}.name", mount.name)
         if not mount.mount_path:
             errors.required(f"{item_path}.mountPath")
-        elif mount.mount_path in taken:
+        elif mount.mount_path in mount_paths:
             errors.invalid(f"{item_path}.mountPath", mount.mount_path, "must be unique")
-        taken.add(mount.mount_path)
+        mount_paths.add(mount.mount_path)
         if mount.sub_path:
             check_inner_path(errors, mount.sub_path, f"{item_path}.subPath")
         if mount.sub_path and mount.sub_path_expr:
@@ -308,7 +312,7 @@ def check_inner_path(errors: FieldErrors, text: str, path: str) -> None:
 
 
 def check_ids(errors: FieldErrors, path: str, **ids: int | None) -> None:
-    """Check user and group numbers, given by their JSON names."""
+    """Check user and group IDs, passed by their JSON field names."""
     for name, number in ids.items():
         if number is not None and not 0 <= number <= ID_MAX:
             errors.invalid(f"{path}.{name}", number, f"must be between 0 and {ID_MAX}, inclusive")
@@ -320,7 +324,8 @@ def _check_security(errors: FieldErrors, context: SecurityContext, path: str) ->
     if context.allow_privilege_escalation is False:
         if context.privileged:
             errors.invalid(path, context, "cannot set allowPrivilegeEscalation to false and privileged to true")
-        elif context.capabilities is not None and "CAP_SYS_ADMIN" in context.capabilities.add:  # only so, in Kubernetes
+        # Kubernetes checks only this spelling
+        elif context.capabilities is not None and "CAP_SYS_ADMIN" in context.capabilities.add:
             errors.invalid(
                 path, context, "cannot set allowPrivilegeEscalation to false and capabilities.add CAP_SYS_ADMIN"
             )

@@ -1,4 +1,4 @@
-"""Give each pod the two tolerations that say how long it stays on a node that is not ready or unreachable.
+"""Add the default tolerations that set how long a pod stays on a not-ready or unreachable node.
 
 Source: Kubernetes, "Taints and Tolerations" (taint-based evictions) and its admission plugin DefaultTolerationSeconds.
 """
@@ -14,7 +14,7 @@ from orchestr8.limits import NOT_READY_EVICTION_SECONDS
 
 
 def with_default_tolerations(spec: PodSpec, eviction_seconds: int) -> PodSpec:
-    """Return ``spec`` with a toleration for each of the two taints that it says nothing about."""
+    """Return ``spec`` with a toleration for each of the two taints that it does not already mention."""
     named = {each.key or None for each in spec.tolerations if each.effect in (None, "", "NoExecute")}
     if None in named:
         return spec
@@ -23,9 +23,9 @@ def with_default_tolerations(spec: PodSpec, eviction_seconds: int) -> PodSpec:
 
 
 def waits_by_default(spec: PodSpec, eviction_seconds: int) -> bool:
-    """Return whether the pod's time on an unreachable node is the cluster's choice rather than its author's.
+    """Return whether the pod's unreachable toleration is the cluster's default rather than the user's.
 
-    A pod from before a change of ``eviction_seconds`` is known by having both tolerations as they are added.
+    A pod created before ``eviction_seconds`` changed is recognised by having both tolerations exactly as we add them.
     """
     return _unreachable(eviction_seconds) in spec.tolerations or any(
         first == _NOT_READY

@@ -1,4 +1,4 @@
-"""Let the choice of nodes be narrowed for a pod that waits behind a scheduling gate, as queueing operators do.
+"""Allow updates that narrow the node selection of a pod with a scheduling gate, as queueing controllers make.
 
 Source: Kubernetes, "Pod Scheduling Readiness" (mutable pod scheduling directives).
 """
@@ -13,7 +13,7 @@ _TERMS = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecut
 
 
 def check_narrowed_nodes(errors: FieldErrors, old: PodSpec, new: PodSpec) -> None:
-    """Check that ``new`` allows no node that ``old`` does not."""
+    """Check that ``new`` allows only nodes that ``old`` also allows."""
     if not old.node_selector.items() <= new.node_selector.items():
         why = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         errors.invalid("spec.nodeSelector", new.node_selector, why)
@@ -21,9 +21,12 @@ def check_narrowed_nodes(errors: FieldErrors, old: PodSpec, new: PodSpec) -> Non
     if before and len(before) != len(after):
         errors.invalid(_TERMS, after, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
         return
-    for index, (was, term) in enumerate(zip(before, after, strict=False)):
-        kept = (term.match_expressions[: len(was.match_expressions)], term.match_fields[: len(was.match_fields)])
-        if kept != (was.match_expressions, was.match_fields):
+    for index, (old_term, term) in enumerate(zip(before, after, strict=False)):
+        kept = (
+            term.match_expressions[: len(old_term.match_expressions)],
+            term.match_fields[: len(old_term.match_fields)],
+        )
+        if kept != (old_term.match_expressions, old_term.match_fields):
             errors.invalid(f"{_TERMS}[{index}]", term, "only additions are allowed (no mutations or deletions)")
 
 

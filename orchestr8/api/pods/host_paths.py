@@ -1,8 +1,8 @@
-"""Check hostPath volumes against ``hostPathPrefixes`` of ClusterSettings. Pure.
+"""Check hostPath volumes against ``hostPathPrefixes`` in ClusterSettings. Pure.
 
-Paths are compared part by part after they were made plain: ``/srv`` covers ``/srv//a/.`` and not ``/srvx``. Where
-symlinks lead is for the node to see (worker/agent/host/volumes/host_paths.py). PersistentVolumes are not meant: only
-administrators make those.
+Paths are normalised and compared by component: ``/srv`` covers ``/srv//a/.`` but not ``/srvx``. The node resolves
+symlinks (worker/agent/host/volumes/host_paths.py). PersistentVolumes are exempt, because only administrators create
+them.
 """
 
 from __future__ import annotations
@@ -14,21 +14,23 @@ from orchestr8.api.pods.pod import PodSpec
 
 
 def normalized(path: str) -> str:
-    """Return the path as an absolute one without ``.``, ``..`` and doubled slashes."""
+    """Return the absolute path without ``.``, ``..`` or repeated slashes."""
     return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
 def covering_prefix(path: str, prefixes: Sequence[str]) -> str:
     """Return the shortest prefix that contains ``path``, or ""."""
-    plain_path = normalized(path)
+    clean_path = normalized(path)
     covering_prefixes = (
-        wide for wide in map(normalized, prefixes) if wide in ("/", plain_path) or plain_path.startswith(f"{wide}/")
+        prefix
+        for prefix in map(normalized, prefixes)
+        if prefix in ("/", clean_path) or clean_path.startswith(f"{prefix}/")
     )
     return min(covering_prefixes, key=len, default="")
 
 
 def describe_violations(spec: PodSpec, prefixes: Sequence[str]) -> str:
-    """Return which volumes are outside all prefixes, worded as violations of pod security are, or ""."""
+    """Describe the volumes that are outside all prefixes, in the style of a pod security violation, or return ""."""
     outside = [
         f'volume "{volume.name}" is {volume.host_path.path}'
         for volume in spec.volumes

@@ -1,4 +1,4 @@
-"""List the node's ports that a pod takes, and find out when two pods want the same one."""
+"""List a pod's host ports and detect conflicts between pods."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def host_ports(pod: Pod) -> tuple[HostPort, ...]:
 
 
 def is_taken(port: HostPort, used: Iterable[HostPort]) -> bool:
-    """Return whether one of ``used`` is the same port on the same address. ANY_ADDRESS overlaps every address."""
+    """Return whether ``port`` conflicts with any port in ``used``. ANY_ADDRESS overlaps every address."""
     address, protocol, number = port
     return any(
         number == other_number and protocol == other_protocol and (address == other or ANY_ADDRESS in (address, other))

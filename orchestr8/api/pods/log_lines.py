@@ -1,7 +1,7 @@
-"""Define a search in the logs of many pods, and cut a container's output into the lines that it asks for. Pure.
+"""Log searches across pods, and splitting a container's output into the matching lines. Pure.
 
-Masters and workers share these shapes: ``LogSearch`` is the params of the stream ``pod.log_lines``, ``LogMessage`` each
-of its messages (docs/development/design/wire-protocol.md).
+Masters and workers share these types: ``LogSearch`` is the parameter of the ``pod.log_lines`` stream, and
+``LogMessage`` is each of its messages (docs/development/design/wire-protocol.md).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _LEVEL_WORDS = {
 _LEVEL_OF = {word: level for level, words in _LEVEL_WORDS.items() for word in words}
 _WORDS = "|".join(word for word in _LEVEL_OF if len(word) > 2)
 _LEVEL_FIELD = re.compile(r"""\b(?:level|lvl|severity|levelname)"?\s*[=:]\s*"?(\w+)""", re.IGNORECASE)
-# The letter that klog begins with; a word in capitals; one in brackets, as nginx has it; one that begins the line.
+# Matches klog's initial letter, an upper-case word, a word in brackets (as in nginx), or a word that starts the line.
 _LEVEL_MARK = re.compile(rf"^([IWEF])\d{{4}} |\b({_WORDS.upper()})\b|(?i:[\[<]({_WORDS})[\]>]|^({_WORDS}):)")
 _LEVEL_WITHIN_BYTES = 300
 _COLOUR = re.compile(rb"\x1b\[[0-9;:]*m")
@@ -36,8 +36,11 @@ _TIME = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:
 
 
 class LogLine(NamedTuple):
-    """Holds one line without its end. ``time`` is as the container's monitor wrote it, ``at`` the same in seconds since
-    the epoch. ``level`` is one of LEVELS, or empty."""
+    """One log line, without its line ending.
+
+    ``time`` is the timestamp as the container's monitor wrote it, and ``at`` is the same as a Unix timestamp. ``level``
+    is one of LEVELS, or empty.
+    """
 
     at: float
     time: str
@@ -48,7 +51,7 @@ class LogLine(NamedTuple):
 
 
 class LogSource(msgspec.Struct, frozen=True, tag="source"):
-    """Announces a container whose log is read from now on."""
+    """Announces that a container's log is now being read."""
 
     pod: str
     container: str
@@ -57,7 +60,7 @@ class LogSource(msgspec.Struct, frozen=True, tag="source"):
 
 
 class LogNote(msgspec.Struct, frozen=True, tag="note"):
-    """Says what is missing from the lines. ``code`` is that of an error, or empty where nothing has failed."""
+    """A notice about missing lines. ``code`` is an error code, or empty if nothing failed."""
 
     message: str
     code: str = ""
@@ -65,7 +68,7 @@ class LogNote(msgspec.Struct, frozen=True, tag="note"):
 
 
 class LogMessage(msgspec.Struct, frozen=True):
-    """Holds one message of a worker. ``live``: all that had been written before the search began is sent."""
+    """One message from a worker. ``live`` means that all output from before the search has been sent."""
 
     lines: tuple[LogLine, ...] = ()
     events: tuple[LogSource | LogNote, ...] = ()
@@ -73,11 +76,11 @@ class LogMessage(msgspec.Struct, frozen=True):
 
 
 class LogSearch(msgspec.Struct, frozen=True, kw_only=True):
-    """Says which lines of which pods are wanted. Times are seconds since the epoch.
+    """A query for log lines. Times are Unix timestamps.
 
-    ``namespace_uid`` tells the namespace from an earlier one of the same name. ``tail_lines`` counts the lines of each
-    container that pass the filters; it does not hold for pods made from ``new_since`` on. ``after`` has, by
-    POD/CONTAINER, the last line that an earlier stream has delivered.
+    ``namespace_uid`` distinguishes the namespace from an earlier one with the same name. ``tail_lines`` limits the
+    matching lines per container, except for pods created at or after ``new_since``. ``after`` maps POD/CONTAINER to the
+    time of the last line that an earlier stream delivered.
     """
 
     namespace: str
@@ -98,12 +101,12 @@ class LogSearch(msgspec.Struct, frozen=True, kw_only=True):
     follow: bool = False
 
     def pod_filter(self) -> Callable[[str, Mapping[str, str]], bool]:
-        """Return a function that tells from a pod's name and labels whether it is wanted. Raises BadRequest."""
+        """Return a predicate on a pod's name and labels for whether the search includes it. Raises BadRequest."""
         selector, job = selectors.parse_labels(self.selector), re.compile(rf"{re.escape(self.cron_job)}-\d+")
 
         def is_wanted(name: str, labels: Mapping[str, str]) -> bool:
-            is_of_cron_job = not self.cron_job or job.fullmatch(labels.get("job-name", "")) is not None
-            return self.pod in ("", name) and is_of_cron_job and selector.matches(labels)
+            matches_cron_job = not self.cron_job or job.fullmatch(labels.get("job-name", "")) is not None
+            return self.pod in ("", name) and matches_cron_job and selector.matches(labels)
 
         return is_wanted
 
@@ -117,8 +120,8 @@ def default_container(pod: Pod) -> str:
 
 
 def level_of(text: bytes) -> str:
-    """Return the level that a line names near its start, in JSON, in logfmt or as a word; empty without one."""
-    start = _plain(text[:_LEVEL_WITHIN_BYTES])
+    """Return the log level near the start of a line (in JSON, in logfmt or as a word), or "" if there is none."""
+    start = _decode_without_colour(text[:_LEVEL_WITHIN_BYTES])
     field = _LEVEL_FIELD.search(start)
     if field is not None and field[1].lower() in _LEVEL_OF:
         return _LEVEL_OF[field[1].lower()]
@@ -127,9 +130,9 @@ def level_of(text: bytes) -> str:
 
 
 class LineReader:
-    """Cuts the output of one container, with the time before each line, into the lines that a search asks for.
+    """Splits one container's timestamped output into lines and keeps those that match a search.
 
-    An indented line, as in a stack trace, has the level of the line above. The search ignores case and colour codes.
+    An indented line, as in a stack trace, inherits the level of the line above. Matching ignores case and colour codes.
     """
 
     def __init__(self, search: LogSearch, pod: str, container: str, not_before: float | None) -> None:
@@ -143,11 +146,11 @@ class LineReader:
         self._unindented = b""
 
     def feed(self, data: bytes) -> list[LogLine]:
-        *whole, self._rest = (self._rest + data).split(b"\n")
-        return self._lines(whole) + (self.flush() if len(self._rest) > limits.LOG_LINE_BYTES else [])
+        *complete, self._rest = (self._rest + data).split(b"\n")
+        return self._lines(complete) + (self.flush() if len(self._rest) > limits.LOG_LINE_BYTES else [])
 
     def flush(self) -> list[LogLine]:
-        """Return what has come of a line that has no end yet."""
+        """Return the buffered partial line."""
         rest, self._rest = self._rest, b""
         return self._lines([rest] if rest else [])
 
@@ -157,11 +160,11 @@ class LineReader:
             time, _, text = stamped.partition(b" ")
             if _TIME.fullmatch(time):
                 self._time = time
-            else:  # the rest of a line that was too long, or that the other of stdout and stderr broke into
+            else:  # continuation of a line that was too long, or that output on the other stream interrupted
                 text = stamped
             if not text.startswith((b" ", b"\t")):
                 self._unindented = text
-            if self._match and self._match not in _plain(text).casefold():
+            if self._match and self._match not in _decode_without_colour(text).casefold():
                 continue
             level = level_of(text) or (level_of(self._unindented) if text is not self._unindented else "")
             if self._levels is None or level in self._levels:
@@ -171,12 +174,12 @@ class LineReader:
         return lines
 
 
-def _plain(text: bytes) -> str:
+def _decode_without_colour(text: bytes) -> str:
     return (_COLOUR.sub(b"", text) if b"\x1b" in text else text).decode(errors="replace")
 
 
 def _seconds(stamp: str) -> float:
     try:
         return dt.datetime.fromisoformat(stamp).timestamp()
-    except (ValueError, OverflowError):  # the rest of a line began with something like a time
+    except (ValueError, OverflowError):  # a continuation line that only looked like a timestamp
         return 0.0

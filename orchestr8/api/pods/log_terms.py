@@ -1,4 +1,4 @@
-"""Name what a search in logs can ask for. It imports nothing, so that the command line starts quickly."""
+"""Constants for log searches. This module has no imports, so the CLI starts quickly."""
 
 LEVELS = ("debug", "info", "warn", "error")
 WORKLOAD_KINDS = (

@@ -1,4 +1,4 @@
-"""Match tolerations with taints, and node selector terms with a node's labels, as Kubernetes does. Pure.
+"""Match tolerations against taints, and node selector terms against a node's labels, as Kubernetes does. Pure.
 
 Source: Kubernetes, "Taints and tolerations" and the reference of NodeSelectorRequirement.
 """
@@ -12,7 +12,7 @@ from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, To
 
 
 class LabelledNode(Protocol):
-    """Describe what selector terms read of a node."""
+    """The attributes of a node that selector terms read."""
 
     @property
     def name(self) -> str: ...
@@ -34,14 +34,14 @@ def _tolerates(toleration: Toleration, taint: Taint) -> bool:
 
 
 def term_matches(term: NodeSelectorTerm, node: LabelledNode) -> bool:
-    """Return whether the term selects the node. A term without any expression selects none, as in Kubernetes."""
+    """Return whether the term selects the node. As in Kubernetes, an empty term selects no node."""
     if not term.match_expressions and not term.match_fields:
         return False
     return all(requirement_holds(r, node.labels) for r in term.match_expressions) and matches_name(term, node)
 
 
 def matches_name(term: NodeSelectorTerm, node: LabelledNode) -> bool:
-    """Return whether the term selects the node by its name, which nobody can change."""
+    """Return whether the node's name, which is immutable, satisfies the term's matchFields."""
     return all(requirement_holds(r, {"metadata.name": node.name}) for r in term.match_fields)
 
 
@@ -66,10 +66,10 @@ def _number_compares(value: str | None, requirement: NodeSelectorRequirement) ->
     if value is None or len(requirement.values) != 1:
         return False
     try:
-        have, bound = int(value), int(requirement.values[0])
+        number, bound = int(value), int(requirement.values[0])
     except ValueError:
         return False
-    return have > bound if requirement.operator == "Gt" else have < bound
+    return number > bound if requirement.operator == "Gt" else number < bound
 
 
 def first_mismatch(term: NodeSelectorTerm, node: LabelledNode) -> str:

@@ -1,4 +1,4 @@
-"""Define Pod, its template and the bodies of its subresources. All parts of a pod can be imported from here.
+"""Pod, its template and the request bodies of its subresources. All pod models can be imported from here.
 
 Source: the Kubernetes API reference, "Pod".
 """
@@ -189,28 +189,30 @@ class PodSecurityContext(ApiStruct, frozen=True, kw_only=True):
     """PodSecurityContext sets the privileges of all containers of a pod."""
 
     app_armor_profile: Annotated[AppArmorProfile | None, about("AppArmor profile.")] = None
-    fs_group: Annotated[Int64 | None, about("Group that owns files in volumes.", zero_matters=True)] = None
-    fs_group_change_policy: Annotated[str | None, about("When ownership of a volume's files is changed.")] = None
-    run_as_group: Annotated[Int64 | None, about("Numeric group of the processes.", zero_matters=True)] = None
-    run_as_non_root: Annotated[bool | None, about("Refuse to run as user 0.", zero_matters=True)] = None
-    run_as_user: Annotated[
-        Int64 | None, about("Numeric user of the processes; the image's unless set.", zero_matters=True)
+    fs_group: Annotated[Int64 | None, about("Group ID that owns the files in volumes.", zero_matters=True)] = None
+    fs_group_change_policy: Annotated[str | None, about("When to change the ownership of a volume's files.")] = None
+    run_as_group: Annotated[Int64 | None, about("Group ID of the processes.", zero_matters=True)] = None
+    run_as_non_root: Annotated[
+        bool | None, about("Fail to start a container that would run as root (UID 0).", zero_matters=True)
     ] = None
-    se_linux_change_policy: Annotated[str | None, about("How SELinux labels get onto volumes.")] = None
+    run_as_user: Annotated[
+        Int64 | None, about("User ID of the processes. Defaults to the image's user.", zero_matters=True)
+    ] = None
+    se_linux_change_policy: Annotated[str | None, about("How SELinux labels are applied to volumes.")] = None
     se_linux_options: Annotated[SELinuxOptions | None, about("SELinux label.")] = None
-    seccomp_profile: Annotated[SeccompProfile | None, about("Allowed system calls.")] = None
-    supplemental_groups: Annotated[tuple[Int64, ...], about("Further groups of the processes.")] = ()
-    supplemental_groups_policy: Annotated[str | None, about("Whether groups of the image count: Merge or Strict.")] = (
-        None
-    )
+    seccomp_profile: Annotated[SeccompProfile | None, about("Seccomp profile that restricts system calls.")] = None
+    supplemental_groups: Annotated[tuple[Int64, ...], about("Additional group IDs of the processes.")] = ()
+    supplemental_groups_policy: Annotated[
+        str | None, about("Whether the image's groups are included: Merge or Strict.")
+    ] = None
     sysctls: Annotated[tuple[Sysctl, ...], about("Kernel parameters.")] = ()
     windows_options: Annotated[dict[str, Any] | None, about("Settings for Windows containers.")] = None
 
 
 class HostAlias(ApiStruct, frozen=True, kw_only=True):
-    """A HostAlias is a line of the pod's hosts file."""
+    """A HostAlias is an entry in the pod's hosts file."""
 
-    hostnames: Annotated[tuple[str, ...], about("Names for the address.")] = ()
+    hostnames: Annotated[tuple[str, ...], about("Host names for the IP address.")] = ()
     ip: Annotated[str, about("IP address.")] = always("")
 
 
@@ -222,9 +224,9 @@ class PodDNSConfigOption(ApiStruct, frozen=True, kw_only=True):
 
 
 class PodDNSConfig(ApiStruct, frozen=True, kw_only=True):
-    """PodDNSConfig holds settings of the pod's DNS resolver. They are added to those that dnsPolicy gives."""
+    """PodDNSConfig holds DNS resolver settings that are added to those from dnsPolicy."""
 
-    nameservers: Annotated[tuple[str, ...], about("Addresses of name servers.")] = ()
+    nameservers: Annotated[tuple[str, ...], about("IP addresses of name servers.")] = ()
     options: Annotated[tuple[PodDNSConfigOption, ...], about("Options of the resolver.")] = ()
     searches: Annotated[tuple[str, ...], about("Search domains.")] = ()
 
@@ -236,7 +238,7 @@ class PodOS(ApiStruct, frozen=True, kw_only=True):
 
 
 class PodReadinessGate(ApiStruct, frozen=True, kw_only=True):
-    """A PodReadinessGate names a further condition that must be true for the pod to be ready; others set it."""
+    """A PodReadinessGate names an additional, externally set condition that must be true for the pod to be ready."""
 
     condition_type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -251,82 +253,92 @@ class PodSpec(ApiStruct, frozen=True, kw_only=True):
     """PodSpec describes the desired state of a pod: its containers and how they run."""
 
     active_deadline_seconds: Annotated[
-        Int64 | None, about("After how many seconds the pod is ended.", zero_matters=True)
+        Int64 | None, about("Seconds after which a running pod is terminated.", zero_matters=True)
     ] = None
-    affinity: Annotated[Affinity | None, about("What draws the pod to nodes and pods, or away from them.")] = None
+    affinity: Annotated[Affinity | None, about("Affinity and anti-affinity rules for scheduling.")] = None
     automount_service_account_token: Annotated[
-        bool | None, about("Whether a token is put into the pod.", zero_matters=True)
+        bool | None, about("Whether an API token is mounted into the pod automatically.", zero_matters=True)
     ] = None
     containers: Annotated[tuple[Container, ...], about("Containers of the pod; at least one.", merge_key="name")] = (
         always(())
     )
-    dns_config: Annotated[PodDNSConfig | None, about("Settings of the resolver.")] = None
+    dns_config: Annotated[PodDNSConfig | None, about("Additional DNS resolver settings.")] = None
     dns_policy: Annotated[str | None, about("ClusterFirst, ClusterFirstWithHostNet, Default or None.")] = None
     enable_service_links: Annotated[
-        bool | None, about("Whether Services appear as environment variables.", zero_matters=True)
+        bool | None, about("Whether to add environment variables for Services.", zero_matters=True)
     ] = None
     ephemeral_containers: Annotated[
         tuple[EphemeralContainer, ...], about("Containers added to a running pod for debugging.", merge_key="name")
     ] = ()
     eviction_responders: Annotated[
-        tuple[dict[str, Any], ...], about("Who takes part in an eviction.", merge_key="name")
+        tuple[dict[str, Any], ...], about("Components that take part in the pod's eviction.", merge_key="name")
     ] = ()
-    host_aliases: Annotated[tuple[HostAlias, ...], about("Lines for the pod's hosts file.", merge_key="ip")] = ()
-    host_ipc: Annotated[bool | None, about("Use the node's inter-process communication.")] = None
-    host_network: Annotated[bool | None, about("Use the node's network.")] = None
-    host_pid: Annotated[bool | None, about("See the node's processes.")] = None
+    host_aliases: Annotated[tuple[HostAlias, ...], about("Entries for the pod's hosts file.", merge_key="ip")] = ()
+    host_ipc: Annotated[bool | None, about("Use the node's IPC namespace.")] = None
+    host_network: Annotated[bool | None, about("Use the node's network namespace.")] = None
+    host_pid: Annotated[bool | None, about("Use the node's PID namespace.")] = None
     host_users: Annotated[
-        bool | None, about("Use the node's users; false: root of the pod is nobody on its node.", zero_matters=True)
+        bool | None,
+        about(
+            "Use the node's user namespace. If false, the pod's root is unprivileged on the node.", zero_matters=True
+        ),
     ] = None
-    hostname: Annotated[str | None, about("Host name of the pod; its name unless set.")] = None
-    hostname_override: Annotated[str | None, about("Host name that wins over everything else.", zero_matters=True)] = (
-        None
-    )
+    hostname: Annotated[str | None, about("Host name of the pod. Defaults to the pod's name.")] = None
+    hostname_override: Annotated[
+        str | None, about("Host name that overrides all other settings.", zero_matters=True)
+    ] = None
     image_pull_secrets: Annotated[
-        tuple[LocalObjectReference, ...], about("Secrets with credentials of registries.", merge_key="name")
+        tuple[LocalObjectReference, ...],
+        about("Secrets with registry credentials for pulling images.", merge_key="name"),
     ] = ()
     init_containers: Annotated[
         tuple[Container, ...],
-        about("Containers that run to their end, one after the other, before the others start.", merge_key="name"),
+        about("Containers that run to completion, in order, before the main containers start.", merge_key="name"),
     ] = ()
-    node_name: Annotated[str | None, about("Node that runs the pod; set once, by the scheduler as a rule.")] = None
+    node_name: Annotated[str | None, about("Node that runs the pod. Set once, usually by the scheduler.")] = None
     node_selector: Annotated[dict[str, str], about("Labels that the node must have.", atomic=True)] = {}
     os: Annotated[PodOS | None, about("Operating system that the pod needs.")] = None
-    overhead: Annotated[dict[str, Quantity], about("Resources the pod needs besides its containers.")] = {}
-    preemption_policy: Annotated[str | None, about("Whether the pod may push others away.", zero_matters=True)] = None
-    priority: Annotated[Int32 | None, about("How important the pod is.", zero_matters=True)] = None
-    priority_class_name: Annotated[str | None, about("Name of a class of importance.")] = None
-    readiness_gates: Annotated[tuple[PodReadinessGate, ...], about("Further conditions for the pod to be ready.")] = ()
+    overhead: Annotated[dict[str, Quantity], about("Resources that the pod uses in addition to its containers.")] = {}
+    preemption_policy: Annotated[str | None, about("Whether the pod may preempt other pods.", zero_matters=True)] = None
+    priority: Annotated[Int32 | None, about("Priority of the pod. Higher is more important.", zero_matters=True)] = None
+    priority_class_name: Annotated[str | None, about("Name of the pod's PriorityClass.")] = None
+    readiness_gates: Annotated[
+        tuple[PodReadinessGate, ...], about("Additional conditions for the pod to be ready.")
+    ] = ()
     resource_claims: Annotated[
         tuple[PodResourceClaim, ...], about("Device claims of the pod.", merge_key="name", strategy="merge,retainKeys")
     ] = ()
     resources: Annotated[ResourceRequirements | None, about("Requests and limits of the pod as a whole.")] = None
     restart_policy: Annotated[
-        str | None, about("When containers are started again: Always, OnFailure or Never; Always unless set.")
+        str | None, about("When to restart containers: Always, OnFailure or Never. Defaults to Always.")
     ] = None
-    runtime_class_name: Annotated[str | None, about("Runtime that the pod needs.", zero_matters=True)] = None
+    runtime_class_name: Annotated[str | None, about("Name of the pod's RuntimeClass.", zero_matters=True)] = None
     scheduler_name: Annotated[str | None, about("Scheduler that places the pod.")] = None
     scheduling_gates: Annotated[
-        tuple[PodSchedulingGate, ...], about("The pod is not scheduled as long as there is one.", merge_key="name")
+        tuple[PodSchedulingGate, ...], about("The pod is not scheduled until all gates are removed.", merge_key="name")
     ] = ()
-    scheduling_group: Annotated[dict[str, Any] | None, about("Group of pods that are placed together.")] = None
-    security_context: Annotated[PodSecurityContext | None, about("Privileges and confinement.")] = None
-    service_account: Annotated[str | None, about("Older name of serviceAccountName.")] = None
-    service_account_name: Annotated[str | None, about("Identity of the pod.")] = None
+    scheduling_group: Annotated[dict[str, Any] | None, about("Group of pods that are scheduled together.")] = None
+    security_context: Annotated[PodSecurityContext | None, about("Privileges and security restrictions.")] = None
+    service_account: Annotated[str | None, about("Deprecated alias of serviceAccountName.")] = None
+    service_account_name: Annotated[str | None, about("Name of the ServiceAccount that the pod runs as.")] = None
     set_hostname_as_fqdn: Annotated[
-        bool | None, about("Whether the host name is the full domain name.", zero_matters=True)
+        bool | None, about("Whether the host name is the fully qualified domain name.", zero_matters=True)
     ] = None
     share_process_namespace: Annotated[
         bool | None, about("Whether containers see each other's processes.", zero_matters=True)
     ] = None
-    subdomain: Annotated[str | None, about("Domain of the pod's host name.")] = None
+    subdomain: Annotated[str | None, about("Subdomain in the pod's fully qualified host name.")] = None
     termination_grace_period_seconds: Annotated[
-        Int64 | None, about("Seconds from SIGTERM to SIGKILL; 30 unless set.", zero_matters=True)
+        Int64 | None, about("Seconds between SIGTERM and SIGKILL. Defaults to 30.", zero_matters=True)
     ] = None
     tolerations: Annotated[tuple[Toleration, ...], about("Taints that the pod tolerates.")] = ()
     topology_spread_constraints: Annotated[
         tuple[TopologySpreadConstraint, ...],
-        about("How evenly pods are spread.", merge_key="topologyKey", map_keys=("topologyKey", "whenUnsatisfiable")),
+        about(
+            "How evenly pods are spread across topology domains.",
+            merge_key="topologyKey",
+            map_keys=("topologyKey", "whenUnsatisfiable"),
+        ),
     ] = ()
     volumes: Annotated[
         tuple[Volume, ...], about("Volumes that containers may mount.", merge_key="name", strategy="merge,retainKeys")
@@ -334,40 +346,40 @@ class PodSpec(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def sidecars(self) -> tuple[Container, ...]:
-        """Return the init containers that run on beside the main ones."""
+        """Return the init containers that keep running alongside the main containers."""
         return tuple(container for container in self.init_containers if container.is_sidecar)
 
     @property
     def lasting_containers(self) -> tuple[Container, ...]:
-        """Return the containers that run side by side while the pod does its work: sidecars and main ones."""
+        """Return the long-running containers: the sidecars and the main containers."""
         return (*self.sidecars, *self.containers)
 
     @property
     def init_and_main_containers(self) -> tuple[Container, ...]:
-        """Return the containers that the pod is made with, in the order in which they start."""
+        """Return the containers that the pod is created with, in start order."""
         return (*self.init_containers, *self.containers)
 
     @property
     def all_containers(self) -> tuple[Container, ...]:
-        """Return the pod's containers, also those that were added for debugging."""
+        """Return all of the pod's containers, including ephemeral containers."""
         return (*self.init_containers, *self.containers, *self.ephemeral_containers)
 
 
 class PodTemplateSpec(ApiStruct, frozen=True, kw_only=True):
     """PodTemplateSpec describes the pods that a workload creates."""
 
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PodSpec, about("Desired state.")] = empty(PodSpec)
 
 
 class Pod(Object, frozen=True, kw_only=True):
-    """A Pod is a group of containers that run together on one node and share its network address."""
+    """A Pod is a group of containers that run together on one node and share an IP address."""
 
     api_version: str = always("v1")
     kind: str = always("Pod")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PodSpec, about("Desired state.")] = empty(PodSpec)
-    status: Annotated[PodStatus, about("Observed state; set by the system, not by users.")] = empty(PodStatus)
+    status: Annotated[PodStatus, about("Observed state. Set by the system, not by users.")] = empty(PodStatus)
 
     @property
     def is_ready(self) -> bool:
@@ -375,7 +387,7 @@ class Pod(Object, frozen=True, kw_only=True):
 
     @property
     def has_finished(self) -> bool:
-        """Return whether the pod has succeeded or failed, which is for good."""
+        """Return whether the pod has succeeded or failed. Both phases are final."""
         return self.status.has_finished
 
 
@@ -384,14 +396,14 @@ class Binding(Object, frozen=True, kw_only=True):
 
     api_version: str = always("v1")
     kind: str = always("Binding")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    target: Annotated[ObjectReference, about("The node.")] = empty(ObjectReference)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    target: Annotated[ObjectReference, about("Node to bind the pod to.")] = empty(ObjectReference)
 
 
 class Eviction(Object, frozen=True, kw_only=True):
-    """An Eviction asks for a pod to leave its node. It is posted to the pod's eviction subresource."""
+    """An Eviction requests the removal of a pod from its node. It is posted to the pod's eviction subresource."""
 
     api_version: str = always("policy/v1")
     kind: str = always("Eviction")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    delete_options: Annotated[DeleteOptions | None, about("How the pod is deleted.")] = None
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    delete_options: Annotated[DeleteOptions | None, about("Options for deleting the pod.")] = None

@@ -1,4 +1,4 @@
-"""Validate pods and pod templates, and show pods in tables. Hardly anything of an existing pod may change."""
+"""Validation and table columns for pods and pod templates. Most fields of an existing pod are immutable."""
 
 from __future__ import annotations
 
@@ -115,30 +115,30 @@ def _check_containers(errors: FieldErrors, spec: PodSpec, path: str) -> None:
             if container.name and container.name in names:
                 errors.duplicate(f"{item_path}.name", container.name)
             names.add(container.name)
-            taken = host_ports if field == "containers" else set()  # init containers run one after the other
-            _check_host_ports(errors, container, item_path, bool(spec.host_network), taken)
+            used_ports = host_ports if field == "containers" else set()  # init containers run sequentially
+            _check_host_ports(errors, container, item_path, bool(spec.host_network), used_ports)
             if field == "initContainers":
                 _check_init(errors, container, item_path)
 
 
 def _check_host_ports(
-    errors: FieldErrors, container: Container, path: str, on_host: bool, taken: set[tuple[str, str, int]]
+    errors: FieldErrors, container: Container, path: str, host_network: bool, used_ports: set[tuple[str, str, int]]
 ) -> None:
     for index, port in enumerate(container.ports):
         if not port.host_port:
             continue
         item_path = f"{path}.ports[{index}].hostPort"
-        if on_host and port.host_port != port.container_port:
+        if host_network and port.host_port != port.container_port:
             errors.invalid(item_path, port.host_port, "must match `containerPort` when `hostNetwork` is true")
         claim = (port.protocol or "TCP", port.host_ip or "", port.host_port)
-        if claim in taken:
+        if claim in used_ports:
             errors.duplicate(item_path, port.host_port)
-        taken.add(claim)
+        used_ports.add(claim)
 
 
 def _check_init(errors: FieldErrors, container: Container, path: str) -> None:
     errors.one_of(f"{path}.restartPolicy", container.restart_policy, ("Always", "OnFailure", "Never"))
-    if container.is_sidecar:  # it may have all of these
+    if container.is_sidecar:  # sidecars may have all of these
         return
     for name, value in (
         ("lifecycle", container.lifecycle),
@@ -179,7 +179,9 @@ def _check_dns(errors: FieldErrors, spec: PodSpec, path: str) -> None:
     if config is None:
         return
     if len(config.nameservers) > 3:
-        errors.invalid(f"{path}.dnsConfig.nameservers", list(config.nameservers), "must not have more than 3")
+        errors.invalid(
+            f"{path}.dnsConfig.nameservers", list(config.nameservers), "must not have more than 3 nameservers"
+        )
     for index, server in enumerate(config.nameservers):
         if problem := syntax.address(server):
             errors.invalid(f"{path}.dnsConfig.nameservers[{index}]", server, problem)
@@ -217,7 +219,7 @@ def _check_deadline_update(errors: FieldErrors, old: int | None, new: int | None
 
 
 def _with_mutable_parts_of(old: PodSpec, new: PodSpec) -> PodSpec:
-    """Return ``new`` with everything that may change taken from ``old``."""
+    """Return ``new`` with all mutable fields taken from ``old``."""
     return msgspec.structs.replace(
         new,
         containers=_with_images_of(old.containers, new.containers),
@@ -299,11 +301,11 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_pod_update,
         columns=(
             NAME,
-            Column("Ready", "Containers that are ready, of all."),
-            Column("Status", "Where the pod is in its life, or what keeps it from going on."),
-            Column("Restarts", "How often containers were started again, and when last."),
+            Column("Ready", "Number of ready containers out of the total."),
+            Column("Status", "State of the pod, or the reason why it is not running."),
+            Column("Restarts", "Number of container restarts, and time since the last restart."),
             AGE,
-            Column("IP", "Address of the pod.", priority=1),
+            Column("IP", "IP address of the pod.", priority=1),
             Column("Node", "Node that runs the pod.", priority=1),
             Column("Nominated Node", "Node that makes room for the pod.", priority=1),
             Column("Readiness Gates", "Extra conditions that hold, of all.", priority=1),

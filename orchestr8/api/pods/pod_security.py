@@ -1,9 +1,9 @@
-"""Enforce Kubernetes' Pod Security Standards, by the labels of the namespace. Pure.
+"""Enforce Kubernetes' Pod Security Standards according to the namespace's labels. Pure.
 
-``pod-security.kubernetes.io/enforce: privileged | baseline | restricted`` refuses a pod that breaks the level; ``warn``
-lets it in with a warning, for the templates of workloads too. Unset is privileged, as in Kubernetes: everything is let
-in. Rules are always those of this version, whatever ``enforce-version`` says.
-Source: Kubernetes, "Pod Security Standards", "Pod Security Admission".
+``pod-security.kubernetes.io/enforce: privileged | baseline | restricted`` rejects pods that violate the level. ``warn``
+admits them with a warning, and also applies to workload templates. As in Kubernetes, the default is privileged, which
+allows everything. The rules are always those of this version, regardless of ``enforce-version``. Source: Kubernetes,
+"Pod Security Standards" and "Pod Security Admission".
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ _RESTRICTED_VOLUMES = (
 def level_of(labels: Mapping[str, str], mode: str) -> str:
     """Return the level that a namespace's labels set for this mode.
 
-    A label that cannot be read counts as restricted: a typing error must not open what was to be closed.
+    An invalid label counts as restricted, so that a typo cannot disable enforcement.
     """
     label = labels.get(f"{PREFIX}{mode}", "privileged")
     return label if label in LEVELS else "restricted"
 
 
 def violations(spec: PodSpec, level: str) -> list[str]:
-    """Return what in ``spec`` breaks the level, in Kubernetes' words."""
+    """Return the violations of the level in ``spec``, in Kubernetes' wording."""
     rules: tuple[Callable[[PodSpec], Iterable[str]], ...] = ()
     if level in ("baseline", "restricted"):
         rules += _BASELINE
@@ -54,7 +54,7 @@ def violations(spec: PodSpec, level: str) -> list[str]:
 
 
 def describe_violations(spec: PodSpec, level: str) -> str:
-    """Return all violations as one text, or ""."""
+    """Return all violations as one message, or "" if there are none."""
     broken = violations(spec, level)
     return f'violates PodSecurity "{level}:latest": {", ".join(broken)}' if broken else ""
 
@@ -74,7 +74,10 @@ def _host_namespaces(spec: PodSpec) -> Iterator[str]:
 
 def _privileged(spec: PodSpec) -> Iterator[str]:
     yield from _container_violations(
-        spec, lambda own: own.privileged, "privileged", "must not set securityContext.privileged=true"
+        spec,
+        lambda container_context: container_context.privileged,
+        "privileged",
+        "must not set securityContext.privileged=true",
     )
 
 
@@ -91,17 +94,23 @@ def _host_ports(spec: PodSpec) -> Iterator[str]:
 
 
 def _host_probes(spec: PodSpec) -> Iterator[str]:
-    names = [container.name for container in spec.all_containers if any(map(_names_a_host, _actions(container)))]
+    names = [container.name for container in spec.all_containers if any(map(_sets_host, _actions(container)))]
     if names:
         yield f"hostProbesAndHostLifecycle ({_quoted('container', names)} must not set a host in probes or hooks)"
 
 
 def _added_capabilities(spec: PodSpec) -> Iterator[str]:
-    def adds(own: SecurityContext) -> bool:
-        return own.capabilities is not None and not _capability_names(own.capabilities.add) <= _BASELINE_CAPABILITIES
+    def adds_capabilities(container_context: SecurityContext) -> bool:
+        return (
+            container_context.capabilities is not None
+            and not _capability_names(container_context.capabilities.add) <= _BASELINE_CAPABILITIES
+        )
 
     yield from _container_violations(
-        spec, adds, "non-default capabilities", "must not include capabilities beyond the default in capabilities.add"
+        spec,
+        adds_capabilities,
+        "non-default capabilities",
+        "must not include capabilities beyond the default in capabilities.add",
     )
 
 
@@ -116,7 +125,7 @@ def _seccomp(spec: PodSpec) -> Iterator[str]:
 def _proc_mount(spec: PodSpec) -> Iterator[str]:
     yield from _container_violations(
         spec,
-        lambda own: own.proc_mount == "Unmasked",
+        lambda container_context: container_context.proc_mount == "Unmasked",
         "procMount",
         'must not set securityContext.procMount to "Unmasked"',
     )
@@ -145,15 +154,15 @@ def _volume_types(spec: PodSpec) -> Iterator[str]:
 def _escalation(spec: PodSpec) -> Iterator[str]:
     yield from _container_violations(
         spec,
-        lambda own: own.allow_privilege_escalation is not False,
+        lambda container_context: container_context.allow_privilege_escalation is not False,
         "allowPrivilegeEscalation != false",
         "must set securityContext.allowPrivilegeEscalation=false",
     )
 
 
 def _dropped_capabilities(spec: PodSpec) -> Iterator[str]:
-    def keeps(own: SecurityContext) -> bool:
-        capabilities = own.capabilities
+    def keeps_capabilities(container_context: SecurityContext) -> bool:
+        capabilities = container_context.capabilities
         return (
             capabilities is None
             or "ALL" not in _capability_names(capabilities.drop)
@@ -161,14 +170,18 @@ def _dropped_capabilities(spec: PodSpec) -> Iterator[str]:
         )
 
     text = 'must set securityContext.capabilities.drop=["ALL"] and add no more than NET_BIND_SERVICE'
-    yield from _container_violations(spec, keeps, "unrestricted capabilities", text)
+    yield from _container_violations(spec, keeps_capabilities, "unrestricted capabilities", text)
 
 
 def _non_root(spec: PodSpec) -> Iterator[str]:
     shared = (spec.security_context or PodSecurityContext()).run_as_non_root
 
-    def may_be_root(own: SecurityContext) -> bool:
-        return own.run_as_non_root is not True if own.run_as_non_root is not None else shared is not True
+    def may_be_root(container_context: SecurityContext) -> bool:
+        return (
+            container_context.run_as_non_root is not True
+            if container_context.run_as_non_root is not None
+            else shared is not True
+        )
 
     yield from _container_violations(
         spec, may_be_root, "runAsNonRoot != true", "must set securityContext.runAsNonRoot=true"
@@ -179,7 +192,9 @@ def _root_user(spec: PodSpec) -> Iterator[str]:
     shared = spec.security_context
     if shared is not None and shared.run_as_user == 0:
         yield "runAsUser=0 (pod must not set runAsUser=0)"
-    yield from _container_violations(spec, lambda own: own.run_as_user == 0, "runAsUser=0", "must not set runAsUser=0")
+    yield from _container_violations(
+        spec, lambda container_context: container_context.run_as_user == 0, "runAsUser=0", "must not set runAsUser=0"
+    )
 
 
 def _no_seccomp(spec: PodSpec) -> Iterator[str]:
@@ -187,7 +202,9 @@ def _no_seccomp(spec: PodSpec) -> Iterator[str]:
     if shared is not None and shared.seccomp_profile is not None:
         return
     text = 'must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
-    yield from _container_violations(spec, lambda own: own.seccomp_profile is None, "seccompProfile", text)
+    yield from _container_violations(
+        spec, lambda container_context: container_context.seccomp_profile is None, "seccompProfile", text
+    )
 
 
 _BASELINE = (
@@ -209,24 +226,24 @@ _RESTRICTED = (_escalation, _dropped_capabilities, _volume_types, _non_root, _ro
 
 
 def _container_violations(
-    spec: PodSpec, breaks: Callable[[SecurityContext], object], what: str, how: str
+    spec: PodSpec, violates: Callable[[SecurityContext], object], rule_name: str, advice: str
 ) -> Iterator[str]:
-    """Yield one text for all containers whose context breaks a rule."""
-    names = [each.name for each in spec.all_containers if breaks(each.security_context or SecurityContext())]
+    """Yield one message for all containers whose security context violates a rule."""
+    names = [each.name for each in spec.all_containers if violates(each.security_context or SecurityContext())]
     if names:
-        yield f"{what} ({_quoted('container', names)} {how})"
+        yield f"{rule_name} ({_quoted('container', names)} {advice})"
 
 
-def _profile(spec: PodSpec, field: str, what: str) -> Iterator[str]:
+def _profile(spec: PodSpec, field: str, rule_name: str) -> Iterator[str]:
     shared = getattr(spec.security_context, field, None)
     if shared is not None and shared.type == "Unconfined":
-        yield f'{what} (pod must not set its type to "Unconfined")'
+        yield f'{rule_name} (pod must not set its type to "Unconfined")'
 
-    def unconfined(own: SecurityContext) -> bool:
-        profile = getattr(own, field)
+    def unconfined(container_context: SecurityContext) -> bool:
+        profile = getattr(container_context, field)
         return profile is not None and profile.type == "Unconfined"
 
-    yield from _container_violations(spec, unconfined, what, 'must not set its type to "Unconfined"')
+    yield from _container_violations(spec, unconfined, rule_name, 'must not set its type to "Unconfined"')
 
 
 def _actions(container: Container) -> Iterator[Probe | LifecycleHandler]:
@@ -242,8 +259,8 @@ def _actions(container: Container) -> Iterator[Probe | LifecycleHandler]:
             yield action
 
 
-def _names_a_host(action: Probe | LifecycleHandler) -> bool:
-    return any(where is not None and where.host for where in (action.http_get, action.tcp_socket))
+def _sets_host(action: Probe | LifecycleHandler) -> bool:
+    return any(handler is not None and handler.host for handler in (action.http_get, action.tcp_socket))
 
 
 def _capability_names(names: Sequence[str]) -> set[str]:

@@ -1,4 +1,4 @@
-"""Validate what may change of a running pod: its containers' CPU and memory, and ephemeral containers.
+"""Validate changes to a running pod: resizing CPU and memory, and adding ephemeral containers.
 
 Source: Kubernetes, "Resize CPU and Memory Resources assigned to Containers" (limitations).
 """
@@ -20,7 +20,7 @@ POLICIES = ("NotRequired", "RestartContainer")
 
 
 def resized(old: Pod, new: Pod) -> Pod:
-    """Return ``old`` with the resources of ``new``, its own and its containers', and with their resize policies."""
+    """Return ``old`` with the pod-level resources, container resources and resize policies of ``new``."""
     spec = msgspec.structs.replace(
         old.spec,
         containers=_resized_containers(old.spec.containers, new.spec.containers),
@@ -36,13 +36,13 @@ def check_resize(errors: FieldErrors, old: Pod, new: Pod) -> None:
         ("containers", old.spec.containers, new.spec.containers),
         ("initContainers", old.spec.init_containers, new.spec.init_containers),
     ):
-        for index, (was, now) in enumerate(zip(before, after, strict=True)):
+        for index, (previous, current) in enumerate(zip(before, after, strict=True)):
             item_path = f"spec.{field}[{index}].resources"
-            if was.resources == now.resources:
+            if previous.resources == current.resources:
                 continue
-            if field == "initContainers" and now.restart_policy != "Always":
-                errors.forbidden(item_path, "only sidecars among init containers can be resized")
-            _check_change(errors, was.resources, now.resources, item_path)
+            if field == "initContainers" and current.restart_policy != "Always":
+                errors.forbidden(item_path, "init containers can only be resized if they are sidecars")
+            _check_change(errors, previous.resources, current.resources, item_path)
     if qos_class(old) != qos_class(new):
         errors.invalid("spec", qos_class(new), "Pod QOS Class may not change as a result of resizing")
 
@@ -63,27 +63,27 @@ def check_policies(errors: FieldErrors, spec: PodSpec, path: str) -> None:
 
 
 def check_whole(errors: FieldErrors, spec: PodSpec, path: str) -> None:
-    """Check the resources of the pod as a whole: only CPU and memory, and no less than its containers request."""
-    whole = spec.resources or ResourceRequirements()
-    check_resources(errors, whole, path)
-    for field, amounts in (("limits", whole.limits), ("requests", whole.requests)):
+    """Check pod-level resources: only CPU, memory and huge pages, and at least the containers' total requests."""
+    pod_resources = spec.resources or ResourceRequirements()
+    check_resources(errors, pod_resources, path)
+    for field, amounts in (("limits", pod_resources.limits), ("requests", pod_resources.requests)):
         for name in amounts:
             if name not in RESIZABLE and not name.startswith("hugepages-"):
                 errors.not_supported(f"{path}.{field}[{name}]", name, RESIZABLE)
-    for name, text in whole.requests.items():
+    for name, text in pod_resources.requests.items():
         container_requests = [
             container.resources.requests.get(name, "0") for container in spec.containers if container.resources
         ]
         if not all(map(quantity.is_valid, (text, *container_requests))):
             continue
         if quantity.parse(text) < sum(map(quantity.parse, container_requests)):
-            errors.invalid(f"{path}.requests[{name}]", text, "must be at least what the containers request together")
+            errors.invalid(f"{path}.requests[{name}]", text, "must be at least the sum of the containers' requests")
 
 
 def _check_change(
-    errors: FieldErrors, was: ResourceRequirements | None, now: ResourceRequirements | None, path: str
+    errors: FieldErrors, previous: ResourceRequirements | None, current: ResourceRequirements | None, path: str
 ) -> None:
-    before, after = was or ResourceRequirements(), now or ResourceRequirements()
+    before, after = previous or ResourceRequirements(), current or ResourceRequirements()
     for field, old, new in (("limits", before.limits, after.limits), ("requests", before.requests, after.requests)):
         for name in old.keys() - new.keys():
             errors.forbidden(f"{path}.{field}[{name}]", f"resource {field} cannot be removed")
@@ -135,10 +135,10 @@ def check_ephemeral(errors: FieldErrors, spec: PodSpec) -> None:
         target = container.target_container_name
         if target and target not in others:
             errors.not_found(f"{item_path}.targetContainerName", target)
-        _check_absent(errors, container, item_path)
+        _check_disallowed_fields(errors, container, item_path)
 
 
-def _check_absent(errors: FieldErrors, container: EphemeralContainer, path: str) -> None:
+def _check_disallowed_fields(errors: FieldErrors, container: EphemeralContainer, path: str) -> None:
     resources = container.resources
     for field, value in (
         ("ports", container.ports),

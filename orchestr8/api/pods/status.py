@@ -1,4 +1,4 @@
-"""Define what the node's agent reports about a pod and its containers.
+"""The status that a node's agent reports for a pod and its containers.
 
 Import these through ``api.pods.pod``. Source: the Kubernetes API reference, "Pod", section PodStatus.
 """
@@ -18,68 +18,72 @@ class PodCondition(ApiStruct, frozen=True, kw_only=True):
 
     type: Annotated[str, about("Type of the condition.")] = always("")
     status: Annotated[str, about("True, False or Unknown.")] = always("")
-    last_probe_time: Annotated[Time | None, about("When it was checked last.")] = None
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_probe_time: Annotated[Time | None, about("Time of the last check.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class ContainerStateRunning(ApiStruct, frozen=True, kw_only=True):
-    """ContainerStateRunning describes a container that runs."""
+    """ContainerStateRunning describes a running container."""
 
-    started_at: Annotated[Time | None, about("When it started.")] = None
+    started_at: Annotated[Time | None, about("Time at which the container started.")] = None
 
 
 class ContainerStateTerminated(ApiStruct, frozen=True, kw_only=True):
-    """ContainerStateTerminated describes a container that has ended."""
+    """ContainerStateTerminated describes a container that has exited."""
 
-    container_id: Annotated[str | None, about("Identity at the runtime, such as podman://<id>.")] = None
+    container_id: Annotated[str | None, about("Container ID in the runtime, such as podman://<id>.")] = None
     exit_code: Annotated[Int32, about("Exit code of the container.")] = always(0)
-    finished_at: Annotated[Time | None, about("When it ended.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
-    signal: Annotated[Int32 | None, about("Signal that ended the container.")] = None
-    started_at: Annotated[Time | None, about("When it started.")] = None
+    finished_at: Annotated[Time | None, about("Time at which the container exited.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
+    signal: Annotated[Int32 | None, about("Signal that terminated the container.")] = None
+    started_at: Annotated[Time | None, about("Time at which the container started.")] = None
 
 
 class ContainerStateWaiting(ApiStruct, frozen=True, kw_only=True):
-    """ContainerStateWaiting describes a container that has not started yet, or not started again yet."""
+    """ContainerStateWaiting describes a container that is waiting to start or restart."""
 
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class ContainerState(ApiStruct, frozen=True, kw_only=True):
     """ContainerState holds the state of a container. Exactly one of waiting, running and terminated is set."""
 
-    running: Annotated[ContainerStateRunning | None, about("Set while it runs.")] = None
-    terminated: Annotated[ContainerStateTerminated | None, about("Set when it has ended.")] = None
-    waiting: Annotated[ContainerStateWaiting | None, about("Set while it waits.")] = None
+    running: Annotated[ContainerStateRunning | None, about("Set while the container is running.")] = None
+    terminated: Annotated[ContainerStateTerminated | None, about("Set after the container has exited.")] = None
+    waiting: Annotated[ContainerStateWaiting | None, about("Set while the container is waiting to start.")] = None
 
 
 class ContainerStatus(ApiStruct, frozen=True, kw_only=True):
     """ContainerStatus describes the observed state of one container."""
 
     name: Annotated[str, about("Name of the container.")] = always("")
-    allocated_resources: Annotated[dict[str, Quantity], about("Resources set aside on the node.")] = {}
+    allocated_resources: Annotated[dict[str, Quantity], about("Resources reserved on the node.")] = {}
     allocated_resources_status: Annotated[
-        tuple[dict[str, Any], ...], about("Health of devices.", merge_key="name")
+        tuple[dict[str, Any], ...], about("Health of the allocated devices.", merge_key="name")
     ] = ()
-    container_id: Annotated[str | None, about("Identity at the runtime, such as podman://<id>.")] = None
-    image: Annotated[str, about("Image that runs.")] = always("")
-    image_id: Annotated[str, about("Digest of the image that runs.")] = always("")
-    last_state: Annotated[ContainerState, about("How it ended last time.")] = empty(ContainerState)
-    ready: Annotated[bool, about("Whether it passes its readiness check.")] = always(False)
+    container_id: Annotated[str | None, about("Container ID in the runtime, such as podman://<id>.")] = None
+    image: Annotated[str, about("Image that the container is running.")] = always("")
+    image_id: Annotated[str, about("Digest of that image.")] = always("")
+    last_state: Annotated[ContainerState, about("State at the container's previous termination.")] = empty(
+        ContainerState
+    )
+    ready: Annotated[bool, about("Whether the container passes its readiness probe.")] = always(False)
     resources: Annotated[ResourceRequirements | None, about("Requests and limits, such as cpu and memory.")] = None
-    restart_count: Annotated[Int32, about("How often it was started again.")] = always(0)
-    started: Annotated[bool | None, about("Whether it passed its startup check.", zero_matters=True)] = None
-    state: Annotated[ContainerState | None, about("What it does now.")] = None
+    restart_count: Annotated[Int32, about("Number of times that the container has restarted.")] = always(0)
+    started: Annotated[bool | None, about("Whether the container has passed its startup probe.", zero_matters=True)] = (
+        None
+    )
+    state: Annotated[ContainerState | None, about("Current state of the container.")] = None
     stop_signal: Annotated[str | None, about("Signal that stops the container.", zero_matters=True)] = None
-    user: Annotated[dict[str, Any] | None, about("User it runs as.")] = None
-    volume_mounts: Annotated[tuple[dict[str, Any], ...], about("Mounts as they are.", merge_key="mountPath")] = ()
+    user: Annotated[dict[str, Any] | None, about("User that the container runs as.")] = None
+    volume_mounts: Annotated[
+        tuple[dict[str, Any], ...], about("Status of the volume mounts.", merge_key="mountPath")
+    ] = ()
 
 
 class HostIP(ApiStruct, frozen=True, kw_only=True):
@@ -95,40 +99,40 @@ class PodIP(ApiStruct, frozen=True, kw_only=True):
 
 
 class PodStatus(ApiStruct, frozen=True, kw_only=True):
-    """PodStatus describes the observed state of a pod, as its node reported it last."""
+    """PodStatus describes the observed state of a pod, as last reported by its node."""
 
-    allocated_resources: Annotated[dict[str, Quantity], about("Resources set aside on the node.")] = {}
-    conditions: Annotated[tuple[PodCondition, ...], about("Aspects of the state, one per type.", merge_key="type")] = ()
+    allocated_resources: Annotated[dict[str, Quantity], about("Resources reserved on the node.")] = {}
+    conditions: Annotated[tuple[PodCondition, ...], about("Current conditions, one per type.", merge_key="type")] = ()
     container_statuses: Annotated[tuple[ContainerStatus, ...], about("State of each container.")] = ()
     ephemeral_container_statuses: Annotated[
-        tuple[ContainerStatus, ...], about("State of each container added later.")
+        tuple[ContainerStatus, ...], about("State of each ephemeral container.")
     ] = ()
     extended_resource_claim_status: Annotated[
-        dict[str, Any] | None, about("Device claim made for extended resources.")
+        dict[str, Any] | None, about("Device claim created for extended resources.")
     ] = None
-    host_ip: Annotated[str | None, about("Address of the node.")] = None
-    host_ips: Annotated[tuple[HostIP, ...], about("Addresses of the node.", merge_key="ip", list_type="atomic")] = ()
+    host_ip: Annotated[str | None, about("IP address of the node.")] = None
+    host_ips: Annotated[tuple[HostIP, ...], about("IP addresses of the node.", merge_key="ip", list_type="atomic")] = ()
     init_container_statuses: Annotated[tuple[ContainerStatus, ...], about("State of each init container.")] = ()
-    message: Annotated[str | None, about("Explanation for people.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
     node_allocatable_resource_claim_statuses: Annotated[
         tuple[dict[str, Any], ...], about("Device claims that count as node resources.", merge_key="resourceClaimName")
     ] = ()
-    nominated_node_name: Annotated[str | None, about("Node that makes room for the pod.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
+    nominated_node_name: Annotated[str | None, about("Node on which other pods are being preempted for this pod.")] = (
         None
     )
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
     phase: Annotated[str | None, about("Pending, Running, Succeeded, Failed or Unknown.")] = None
-    pod_ip: Annotated[str | None, about("Address of the pod.")] = None
-    pod_ips: Annotated[tuple[PodIP, ...], about("Addresses of the pod.", merge_key="ip")] = ()
+    pod_ip: Annotated[str | None, about("IP address of the pod.")] = None
+    pod_ips: Annotated[tuple[PodIP, ...], about("IP addresses of the pod.", merge_key="ip")] = ()
     qos_class: Annotated[str | None, about("Guaranteed, Burstable or BestEffort.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
-    resize: Annotated[str | None, about("State of a change of resources.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
+    resize: Annotated[str | None, about("State of a resource resize.")] = None
     resource_claim_statuses: Annotated[
         tuple[PodResourceClaimStatus, ...],
-        about("The claims made from templates.", merge_key="name", strategy="merge,retainKeys"),
+        about("The claims created from templates.", merge_key="name", strategy="merge,retainKeys"),
     ] = ()
     resources: Annotated[ResourceRequirements | None, about("Requests and limits, such as cpu and memory.")] = None
-    start_time: Annotated[Time | None, about("When the node accepted the pod.")] = None
+    start_time: Annotated[Time | None, about("Time at which the node accepted the pod.")] = None
     volume_health: Annotated[tuple[dict[str, Any], ...], about("Health of volumes.", map_keys=("name",))] = ()
 
     @property
@@ -137,5 +141,5 @@ class PodStatus(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def has_finished(self) -> bool:
-        """Return whether the pod has succeeded or failed, which is for good."""
+        """Return whether the pod has succeeded or failed. Both phases are final."""
         return self.phase in FINISHED_PHASES

@@ -1,6 +1,6 @@
 """Summarize a pod's state in one word, as ``kubectl get pods`` does: Running, CrashLoopBackOff, Init:0/1, Terminating.
 
-The phase alone hides most of what matters; the containers' own states say more.
+The phase alone says little, so the summary is mostly derived from the container states.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from orchestr8.api.status import find_condition, has_condition
 
 
 class PodSummary(NamedTuple):
-    """Hold what ``kubectl get pods`` shows: the pod's status in one word, and how many containers of all are ready."""
+    """What ``kubectl get pods`` shows: the one-word status, and the number of ready and total containers."""
 
     reason: str
     ready: int
@@ -44,30 +44,30 @@ def pod_summary(pod: Pod) -> PodSummary:
 
 
 def pod_restarts(pod: Pod) -> tuple[int, dt.datetime | None]:
-    """Return how often containers were restarted, and when last.
+    """Return the total number of container restarts and the time of the last restart.
 
-    While the pod initializes only init containers count.
+    While the pod is initializing, only init containers count.
     """
     statuses = pod.status.container_statuses
     if _init_reason(pod) is not None:
         statuses = pod.status.init_container_statuses
-    ends = [
+    finish_times = [
         status.last_state.terminated.finished_at
         for status in statuses
         if status.last_state.terminated is not None and status.last_state.terminated.finished_at is not None
     ]
-    return sum(status.restart_count for status in statuses), max(ends, default=None)
+    return sum(status.restart_count for status in statuses), max(finish_times, default=None)
 
 
 def _init_reason(pod: Pod) -> str | None:
-    """Return the state of the first init container that is not done, or None when all are."""
+    """Return the state of the first unfinished init container, or None if all have finished."""
     sidecar_names = _sidecars(pod)
     for position, status in enumerate(pod.status.init_container_statuses):
         state = status.state
         if state is not None and state.terminated is not None:
             if state.terminated.exit_code == 0:
                 continue
-            return f"Init:{_end_reason(state.terminated)}"
+            return f"Init:{_termination_reason(state.terminated)}"
         if status.name in sidecar_names and status.started:
             continue
         waiting = state.waiting if state is not None else None
@@ -78,14 +78,14 @@ def _init_reason(pod: Pod) -> str | None:
 
 
 def _main_reason(pod: Pod, reason: str) -> str:
-    """Return the reason of the first container that waits or has ended; a running container hides a Completed one."""
+    """Return the reason of the first waiting or terminated container. A running container overrides Completed."""
     running = False
     for status in reversed(pod.status.container_statuses):
         state = status.state
         if state is not None and state.waiting is not None and state.waiting.reason:
-            reason = _pulling(state.waiting) or state.waiting.reason
+            reason = _pull_progress(state.waiting) or state.waiting.reason
         elif state is not None and state.terminated is not None:
-            reason = _end_reason(state.terminated)
+            reason = _termination_reason(state.terminated)
         elif status.ready and state is not None and state.running is not None:
             running = True
     if reason == "Completed" and running:
@@ -93,18 +93,18 @@ def _main_reason(pod: Pod, reason: str) -> str:
     return reason
 
 
-def _pulling(waiting: ContainerStateWaiting) -> str:
-    """Return ``Pulling(3/7,12.0/80.0MB)``, a single word, while the node reports such progress of an image's pull."""
+def _pull_progress(waiting: ContainerStateWaiting) -> str:
+    """Return the progress of an image pull as one word, such as ``Pulling(3/7,12.0/80.0MB)``, or ""."""
     if waiting.reason != "ContainerCreating" or not (waiting.message or "").startswith("Pulling "):
         return ""
     progress = (waiting.message or "").rpartition(": ")[2]
     return f"Pulling({progress.replace(' layers', '').replace(', ', ',').replace(' ', '')})"
 
 
-def _end_reason(end: ContainerStateTerminated) -> str:
-    if end.reason:
-        return end.reason
-    return f"Signal:{end.signal}" if end.signal else f"ExitCode:{end.exit_code}"
+def _termination_reason(terminated: ContainerStateTerminated) -> str:
+    if terminated.reason:
+        return terminated.reason
+    return f"Signal:{terminated.signal}" if terminated.signal else f"ExitCode:{terminated.exit_code}"
 
 
 def _sidecars(pod: Pod) -> set[str]:

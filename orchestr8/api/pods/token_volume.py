@@ -1,4 +1,4 @@
-"""Mount a token of the ServiceAccount, the API's CA certificate and the namespace into a pod.
+"""Mount a ServiceAccount token, the API's CA certificate and the namespace name into a pod.
 
 Source: Kubernetes, "Configure Service Accounts for Pods" (Launch a Pod using service account token projection).
 """
@@ -24,7 +24,7 @@ from orchestr8.api.pods.pod import (
 )
 
 NAME = "kube-api-access"
-FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"  # where clients in pods look
+FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"  # where in-cluster clients expect it
 TOKEN_SECONDS = 3_600
 VOLUME_FILE_MODE = 0o644
 ROOT_CA = "kube-root-ca.crt"  # the ConfigMap that every namespace has
@@ -38,7 +38,7 @@ def has_token_volume(spec: PodSpec) -> bool:
 
 
 def with_token_volume(spec: PodSpec) -> PodSpec:
-    """Return ``spec`` with the volume mounted in every container that has nothing else at its path."""
+    """Return ``spec`` with the volume mounted in every container that has no other mount at that path."""
     containers = tuple(map(_with_mount, spec.containers))
     init_containers = tuple(map(_with_mount, spec.init_containers))
     if has_token_volume(spec) or (containers, init_containers) == (spec.containers, spec.init_containers):

@@ -12,10 +12,10 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 
 
 class ClaimUse(msgspec.Struct, frozen=True):
-    """Describe how a pod uses a claim.
+    """A pod's use of a claim.
 
-    ``own`` says that the claim is made for this pod (a generic ephemeral volume), ``read_only`` that the pod never
-    writes.
+    ``own`` means that the claim is created for this pod (a generic ephemeral volume). ``read_only`` means that the pod
+    never writes to it.
     """
 
     volume: str
@@ -37,7 +37,7 @@ def own_claim_name(pod: Pod, volume: Volume) -> str:
 
 
 def is_made_for(claim: PersistentVolumeClaim, pod: Pod) -> bool:
-    """Return whether the claim was made for this very pod, and not for an earlier pod or by somebody else."""
+    """Return whether the claim was created for this exact pod, rather than for an earlier pod or by a user."""
     owner = controller_of(claim)
     return owner is not None and owner.uid == pod.metadata.uid
 

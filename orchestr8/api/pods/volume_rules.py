@@ -28,7 +28,8 @@ HOST_PATH_TYPES = (
     "CharDevice",
     "BlockDevice",
 )
-# What a file of the downward API may tell: unlike a variable, all labels and annotations, but nothing of the node.
+# Fields that a downward API file can expose. Unlike variables, files can hold all labels or annotations, but no node
+# fields.
 FILE_FIELD_PATHS = (
     "metadata.annotations",
     "metadata.labels",
@@ -53,7 +54,7 @@ def check_volumes(errors: FieldErrors, volumes: tuple[Volume, ...], path: str) -
 
 
 def sources_of(volume: Volume) -> list[str]:
-    """Return the JSON names of the sources that a volume sets. Exactly one is right."""
+    """Return the JSON names of the sources that a volume sets. A valid volume has exactly one."""
     return [
         field.name
         for field in fields_of(Volume).values()
@@ -137,42 +138,44 @@ def _check_claim_name(errors: FieldErrors, name: str, path: str) -> None:
 
 def _check_projected(errors: FieldErrors, source: ProjectedVolumeSource, path: str) -> None:
     _check_mode(errors, source.default_mode, f"{path}.defaultMode")
-    taken: set[str] = set()
-    for index, one in enumerate(source.sources):
+    used_paths: set[str] = set()
+    for index, projection in enumerate(source.sources):
         item_path = f"{path}.sources[{index}]"
-        named = [name for name in one.__struct_fields__ if getattr(one, name) is not None]
+        named = [name for name in projection.__struct_fields__ if getattr(projection, name) is not None]
         if len(named) > 1:
             errors.forbidden(item_path, "may not specify more than 1 source")
-        for name, entries in (("configMap", one.config_map), ("secret", one.secret)):
+        for name, entries in (("configMap", projection.config_map), ("secret", projection.secret)):
             if entries is None:
                 continue
             if not entries.name:
                 errors.required(f"{item_path}.{name}.name")
-            _check_items(errors, entries.items, None, f"{item_path}.{name}", taken)
-        if one.downward_api is not None:
-            _check_downward(errors, one.downward_api.items, f"{item_path}.downwardAPI", taken)
-        if one.service_account_token is not None:
-            _check_token(errors, one.service_account_token, f"{item_path}.serviceAccountToken", taken)
-        if (bundle := one.cluster_trust_bundle) is not None:
+            _check_items(errors, entries.items, None, f"{item_path}.{name}", used_paths)
+        if projection.downward_api is not None:
+            _check_downward(errors, projection.downward_api.items, f"{item_path}.downwardAPI", used_paths)
+        if projection.service_account_token is not None:
+            _check_token(errors, projection.service_account_token, f"{item_path}.serviceAccountToken", used_paths)
+        if (bundle := projection.cluster_trust_bundle) is not None:
             check_bundle_projection(errors, bundle, f"{item_path}.clusterTrustBundle")
-            _check_file(errors, bundle.path, None, f"{item_path}.clusterTrustBundle", taken)
-        if (certificate := one.pod_certificate) is not None:
+            _check_file(errors, bundle.path, None, f"{item_path}.clusterTrustBundle", used_paths)
+        if (certificate := projection.pod_certificate) is not None:
             check_certificate_projection(errors, certificate, f"{item_path}.podCertificate")
             for field, file in certificate.paths.items():
-                _check_file_path(errors, file, f"{item_path}.podCertificate.{field}", taken)
+                _check_file_path(errors, file, f"{item_path}.podCertificate.{field}", used_paths)
 
 
-def _check_token(errors: FieldErrors, source: ServiceAccountTokenProjection, path: str, taken: set[str]) -> None:
-    _check_file(errors, source.path, None, path, taken)
+def _check_token(errors: FieldErrors, source: ServiceAccountTokenProjection, path: str, used_paths: set[str]) -> None:
+    _check_file(errors, source.path, None, path, used_paths)
     seconds = source.expiration_seconds
     if seconds is not None and not 600 <= seconds <= 2**32:
         errors.invalid(f"{path}.expirationSeconds", seconds, "must be between 600 (10 minutes) and 2^32")
 
 
-def _check_downward(errors: FieldErrors, items: tuple[DownwardAPIVolumeFile, ...], path: str, taken: set[str]) -> None:
+def _check_downward(
+    errors: FieldErrors, items: tuple[DownwardAPIVolumeFile, ...], path: str, used_paths: set[str]
+) -> None:
     for index, item in enumerate(items):
         item_path = f"{path}.items[{index}]"
-        _check_file(errors, item.path, item.mode, item_path, taken)
+        _check_file(errors, item.path, item.mode, item_path, used_paths)
         if (item.field_ref is None) == (item.resource_field_ref is None):
             errors.required(item_path, "one of fieldRef and resourceFieldRef is required")
         if item.field_ref is not None:
@@ -186,14 +189,14 @@ def _check_items(
     items: tuple[KeyToPath, ...],
     default_mode: int | None,
     path: str,
-    taken: set[str] | None = None,
+    used_paths: set[str] | None = None,
 ) -> None:
-    """Check the files that entries become.
+    """Check the mapping of keys to files.
 
-    ``taken`` has the paths that other sources of the same volume use; None means that there are no other sources.
+    ``used_paths`` holds the paths of the volume's other sources, or is None if there are no other sources.
     """
     _check_mode(errors, default_mode, f"{path}.defaultMode")
-    paths = set() if taken is None else taken
+    paths = set() if used_paths is None else used_paths
     for index, item in enumerate(items):
         item_path = f"{path}.items[{index}]"
         if not item.key:
@@ -201,21 +204,21 @@ def _check_items(
         _check_file(errors, item.path, item.mode, item_path, paths)
 
 
-def _check_file(errors: FieldErrors, file: str, mode: int | None, path: str, taken: set[str]) -> None:
-    _check_file_path(errors, file, f"{path}.path", taken)
+def _check_file(errors: FieldErrors, file: str, mode: int | None, path: str, used_paths: set[str]) -> None:
+    _check_file_path(errors, file, f"{path}.path", used_paths)
     _check_mode(errors, mode, f"{path}.mode")
 
 
-def _check_file_path(errors: FieldErrors, file: str, path: str, taken: set[str]) -> None:
+def _check_file_path(errors: FieldErrors, file: str, path: str, used_paths: set[str]) -> None:
     if not file:
         errors.required(path)
     else:
         check_inner_path(errors, file, path)
         if file.startswith(".."):
             errors.invalid(path, file, "must not start with '..'")
-        elif file in taken:
+        elif file in used_paths:
             errors.invalid(path, file, "conflicting duplicate paths")
-    taken.add(file)
+    used_paths.add(file)
 
 
 def _check_mode(errors: FieldErrors, mode: int | None, path: str) -> None:

@@ -1,1 +1,1 @@
-"""Define volumes that outlive pods, claims to them, and classes of storage."""
+"""Persistent volumes, their claims, and storage classes."""

@@ -1,4 +1,4 @@
-"""Define what CSI drivers are asked for: VolumeAttachment and VolumeAttributesClass.
+"""Requests to CSI drivers: VolumeAttachment and VolumeAttributesClass.
 
 They are stored and served for the drivers' own controllers. Source: the Kubernetes API reference, storage.k8s.io/v1.
 """
@@ -23,63 +23,65 @@ from orchestr8.api.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.storage.volume import PersistentVolumeSpec
 
-ATTRIBUTES_PROTECTION = "kubernetes.io/vac-protection"  # the finalizer that keeps a class while it is in use
+ATTRIBUTES_PROTECTION = "kubernetes.io/vac-protection"  # finalizer that keeps a class while it is in use
 _MESSAGE_BYTES = 1_024
-_PARAMETERS = 512
+_MAX_PARAMETERS = 512
 
 
 class VolumeAttachmentSource(ApiStruct, frozen=True, kw_only=True):
-    """A VolumeAttachmentSource names the volume to attach. It has one field set."""
+    """A VolumeAttachmentSource identifies the volume to attach. Exactly one field is set."""
 
-    inline_volume_spec: Annotated[PersistentVolumeSpec | None, about("A volume that is no object of its own.")] = None
+    inline_volume_spec: Annotated[
+        PersistentVolumeSpec | None, about("Inline spec of a volume that has no PersistentVolume.")
+    ] = None
     persistent_volume_name: Annotated[str | None, about("Name of a PersistentVolume.")] = None
 
 
 class VolumeAttachmentSpec(ApiStruct, frozen=True, kw_only=True):
-    """VolumeAttachmentSpec says which driver attaches which volume to which node."""
+    """VolumeAttachmentSpec specifies the volume to attach, the node and the driver."""
 
     attacher: Annotated[str, about("Name of the driver.")] = always("")
     node_name: Annotated[str, about("Name of the node.")] = always("")
-    source: Annotated[VolumeAttachmentSource, about("The volume.")] = empty(VolumeAttachmentSource)
+    source: Annotated[VolumeAttachmentSource, about("Volume to attach.")] = empty(VolumeAttachmentSource)
 
 
 class VolumeError(ApiStruct, frozen=True, kw_only=True):
     """A VolumeError describes why a driver failed."""
 
-    error_code: Annotated[Int32 | None, about("The gRPC code of the failure.", zero_matters=True)] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    time: Annotated[Time | None, about("When it happened.")] = None
+    error_code: Annotated[Int32 | None, about("gRPC status code of the error.", zero_matters=True)] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    time: Annotated[Time | None, about("Time of the error.")] = None
 
 
 class VolumeAttachmentStatus(ApiStruct, frozen=True, kw_only=True):
-    """VolumeAttachmentStatus says how far the driver got."""
+    """VolumeAttachmentStatus reports the driver's progress."""
 
-    attach_error: Annotated[VolumeError | None, about("The last failure to attach.")] = None
+    attach_error: Annotated[VolumeError | None, about("Most recent attach error.")] = None
     attached: Annotated[bool, about("Whether the volume is attached.")] = always(False)
-    attachment_metadata: Annotated[dict[str, str], about("What the driver needs later to mount the volume.")] = {}
-    detach_error: Annotated[VolumeError | None, about("The last failure to detach.")] = None
+    attachment_metadata: Annotated[dict[str, str], about("Data that the driver needs to mount the volume later.")] = {}
+    detach_error: Annotated[VolumeError | None, about("Most recent detach error.")] = None
 
 
 class VolumeAttachment(Object, frozen=True, kw_only=True):
-    """A VolumeAttachment asks a driver to attach a volume to a node."""
+    """A VolumeAttachment requests that a driver attach a volume to a node."""
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("VolumeAttachment")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[VolumeAttachmentSpec, about("Desired state.")] = empty(VolumeAttachmentSpec)
-    status: Annotated[VolumeAttachmentStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[VolumeAttachmentStatus, about("Observed state. Set by the system, not by users.")] = empty(
         VolumeAttachmentStatus
     )
 
 
 class VolumeAttributesClass(Object, frozen=True, kw_only=True):
-    """A VolumeAttributesClass names attributes that a driver can change on existing volumes."""
+    """A VolumeAttributesClass is a named set of attributes that a driver can change on existing volumes."""
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("VolumeAttributesClass")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     driver_name: Annotated[str, about("Name of the driver.")] = always("")
-    parameters: Annotated[dict[str, str], about("The attributes, in the driver's words.")] = {}
+    parameters: Annotated[dict[str, str], about("Driver-specific attributes.")] = {}
 
 
 def check_attachment(errors: FieldErrors, attachment: VolumeAttachment) -> None:
@@ -92,7 +94,7 @@ def check_attachment(errors: FieldErrors, attachment: VolumeAttachment) -> None:
     elif name is not None and inline is not None:
         errors.forbidden("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName")
     elif inline is not None and inline.csi is None:
-        errors.required("spec.source.inlineVolumeSpec.csi", "an inline volume must be one of a CSI driver")
+        errors.required("spec.source.inlineVolumeSpec.csi", "an inline volume must be a CSI volume")
     check_text(errors, "spec.source.persistentVolumeName", name, syntax.subdomain, optional=True)
     for path, failure in (("status.attachError", status.attach_error), ("status.detachError", status.detach_error)):
         if failure is not None:
@@ -113,7 +115,7 @@ def default_attributes(attributes: VolumeAttributesClass) -> VolumeAttributesCla
 
 def check_attributes(errors: FieldErrors, attributes: VolumeAttributesClass) -> None:
     check_text(errors, "driverName", attributes.driver_name, syntax.qualified_name)
-    check_count(errors, "parameters", attributes.parameters, _PARAMETERS)
+    check_count(errors, "parameters", attributes.parameters, _MAX_PARAMETERS)
     if not attributes.parameters:
         errors.required("parameters", "must contain at least one key/value pair")
     elif "" in attributes.parameters:

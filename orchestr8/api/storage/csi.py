@@ -1,7 +1,6 @@
-"""Define what CSI drivers say of themselves: CSIDriver, CSINode and CSIStorageCapacity.
+"""The kinds by which CSI drivers describe themselves: CSIDriver, CSINode and CSIStorageCapacity.
 
-The scheduler reads them; nodes call no driver.
-Source: the Kubernetes API reference, storage.k8s.io/v1.
+The scheduler reads them, but nodes do not call any driver. Source: the Kubernetes API reference, storage.k8s.io/v1.
 """
 
 from __future__ import annotations
@@ -31,44 +30,46 @@ _NODE_ID_BYTES = 256
 
 
 class CSITokenRequest(ApiStruct, frozen=True, kw_only=True):
-    """A CSITokenRequest asks for a token of the pod's service account on behalf of a driver."""
+    """A CSITokenRequest requests a token for the pod's service account on behalf of a driver."""
 
-    audience: Annotated[str, about("Who may accept the token; empty: this cluster's API.")] = always("")
-    expiration_seconds: Annotated[Int64 | None, about("How long the token is good.", zero_matters=True)] = None
+    audience: Annotated[str, about("Intended recipient of the token. Empty means this cluster's API.")] = always("")
+    expiration_seconds: Annotated[Int64 | None, about("Lifetime of the token in seconds.", zero_matters=True)] = None
 
 
 class CSIDriverSpec(ApiStruct, frozen=True, kw_only=True):
-    """CSIDriverSpec says what a driver needs and can do."""
+    """CSIDriverSpec describes a driver's requirements and capabilities."""
 
     attach_required: Annotated[
         bool | None,
-        about("Whether volumes are attached to a node before they are mounted; true unless set.", zero_matters=True),
+        about("Whether volumes must be attached to a node before mounting. Defaults to true.", zero_matters=True),
     ] = None
     fs_group_policy: Annotated[
-        str | None, about("When files get the pod's fsGroup: File, None or ReadWriteOnceWithFSType.")
+        str | None, about("When to apply the pod's fsGroup: File, None or ReadWriteOnceWithFSType.")
     ] = None
     node_allocatable_update_period_seconds: Annotated[
-        Int64 | None, about("How often a node asks how many volumes it can take: 10 at least.", zero_matters=True)
+        Int64 | None, about("Seconds between updates of a node's volume limit. At least 10.", zero_matters=True)
     ] = None
     pod_info_on_mount: Annotated[
-        bool | None, about("Whether the driver is told for which pod it mounts.", zero_matters=True)
+        bool | None, about("Whether the driver receives pod information when mounting.", zero_matters=True)
     ] = None
     prevent_pod_scheduling_if_missing: Annotated[
-        bool | None, about("Whether pods stay away from nodes without the driver.", zero_matters=True)
+        bool | None, about("Whether to keep pods off nodes that lack the driver.", zero_matters=True)
     ] = None
     requires_republish: Annotated[
-        bool | None, about("Whether mounted volumes are published again from time to time.", zero_matters=True)
+        bool | None, about("Whether mounted volumes are republished periodically.", zero_matters=True)
     ] = None
     se_linux_mount: Annotated[
-        bool | None, about("Whether the driver takes an SELinux label as a mount option.", zero_matters=True)
+        bool | None, about("Whether the driver accepts an SELinux label as a mount option.", zero_matters=True)
     ] = None
     service_account_token_in_secrets: Annotated[
-        bool | None, about("Whether tokens reach the driver among the secrets of a call.", zero_matters=True)
+        bool | None, about("Whether tokens are passed to the driver in a call's secrets.", zero_matters=True)
     ] = None
     storage_capacity: Annotated[
         bool | None, about("Whether the driver publishes CSIStorageCapacity objects.", zero_matters=True)
     ] = None
-    token_requests: Annotated[tuple[CSITokenRequest, ...], about("Tokens of the pod that the driver gets.")] = ()
+    token_requests: Annotated[
+        tuple[CSITokenRequest, ...], about("Service account tokens that the driver receives.")
+    ] = ()
     volume_lifecycle_modes: Annotated[tuple[str, ...], about("Persistent, Ephemeral or both.", list_type="set")] = ()
 
 
@@ -77,46 +78,50 @@ class CSIDriver(Object, frozen=True, kw_only=True):
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("CSIDriver")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[CSIDriverSpec, about("Desired state.")] = empty(CSIDriverSpec)
 
 
 class VolumeNodeResources(ApiStruct, frozen=True, kw_only=True):
     """VolumeNodeResources limits the volumes of one driver on one node."""
 
-    count: Annotated[Int32 | None, about("How many volumes the node can take.", zero_matters=True)] = None
+    count: Annotated[Int32 | None, about("Maximum number of volumes on the node.", zero_matters=True)] = None
 
 
 class CSINodeDriver(ApiStruct, frozen=True, kw_only=True):
     """A CSINodeDriver describes one driver on a node."""
 
-    allocatable: Annotated[VolumeNodeResources | None, about("How many of its volumes the node can take.")] = None
+    allocatable: Annotated[VolumeNodeResources | None, about("Limit on this driver's volumes on the node.")] = None
     name: Annotated[str, about("Name of the driver.")] = always("")
-    node_id: Annotated[str, about("What the driver calls the node.")] = always("")
-    topology_keys: Annotated[tuple[str, ...], about("Labels of the node that tell the driver where it is.")] = ()
+    node_id: Annotated[str, about("The driver's ID for the node.")] = always("")
+    topology_keys: Annotated[
+        tuple[str, ...], about("Node labels that describe the node's topology to the driver.")
+    ] = ()
 
 
 class CSINodeSpec(ApiStruct, frozen=True, kw_only=True):
     """CSINodeSpec lists the drivers on a node."""
 
-    drivers: Annotated[tuple[CSINodeDriver, ...], about("The drivers.", merge_key="name")] = always(())
+    drivers: Annotated[tuple[CSINodeDriver, ...], about("Drivers installed on the node.", merge_key="name")] = always(
+        ()
+    )
 
 
 class StorageHealthCondition(ApiStruct, frozen=True, kw_only=True):
     """A StorageHealthCondition describes one fault of a driver's storage."""
 
-    access_mode: Annotated[str | None, about("The access mode that it concerns.")] = None
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str, about("Explanation in one word, for programs.")] = always("")
-    status: Annotated[str, about("The state of the storage.")] = always("")
-    volume_mode: Annotated[str | None, about("The volume mode that it concerns.")] = None
+    access_mode: Annotated[str | None, about("Affected access mode.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str, about("Machine-readable, one-word reason.")] = always("")
+    status: Annotated[str, about("State of the storage.")] = always("")
+    volume_mode: Annotated[str | None, about("Affected volume mode.")] = None
 
 
 class StorageHealth(ApiStruct, frozen=True, kw_only=True):
-    """StorageHealth is what one driver says of its storage on a node."""
+    """StorageHealth is one driver's report on its storage on a node."""
 
-    health_conditions: Annotated[tuple[StorageHealthCondition, ...], about("The faults.")] = ()
+    health_conditions: Annotated[tuple[StorageHealthCondition, ...], about("Faults that the driver reports.")] = ()
     name: Annotated[str, about("Name of the driver.")] = always("")
 
 
@@ -131,21 +136,21 @@ class CSINode(Object, frozen=True, kw_only=True):
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("CSINode")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[CSINodeSpec, about("Desired state.")] = empty(CSINodeSpec)
-    status: Annotated[CSINodeStatus | None, about("What the drivers say of their health.")] = None
+    status: Annotated[CSINodeStatus | None, about("Storage health, as reported by the drivers.")] = None
 
 
 class CSIStorageCapacity(Object, frozen=True, kw_only=True):
-    """A CSIStorageCapacity says how much room a storage class has for some nodes."""
+    """A CSIStorageCapacity reports the free capacity of a storage class for a set of nodes."""
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("CSIStorageCapacity")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    capacity: Annotated[Quantity | None, about("How much is free.")] = None
-    maximum_volume_size: Annotated[Quantity | None, about("The largest volume that can be made.")] = None
-    node_topology: Annotated[LabelSelector | None, about("The nodes that reach this storage.")] = None
-    storage_class_name: Annotated[str, about("The class.")] = always("")
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    capacity: Annotated[Quantity | None, about("Free capacity.")] = None
+    maximum_volume_size: Annotated[Quantity | None, about("Size of the largest volume that can be created.")] = None
+    node_topology: Annotated[LabelSelector | None, about("Nodes that can access this storage.")] = None
+    storage_class_name: Annotated[str, about("Name of the StorageClass.")] = always("")
 
 
 def default_driver(driver: CSIDriver) -> CSIDriver:
@@ -203,15 +208,15 @@ def check_node(errors: FieldErrors, node: CSINode) -> None:
 
 
 def check_node_update(errors: FieldErrors, old: CSINode, new: CSINode) -> None:
-    """Let drivers come and go. Of one that stays, only the number of volumes may change."""
+    """Check that existing drivers keep their node ID and topology keys. Drivers may be added and removed."""
     before = {driver.name: driver for driver in old.spec.drivers}
     for path, driver in numbered(errors, "spec.drivers", new.spec.drivers):
-        was = before.get(driver.name, driver)
+        previous = before.get(driver.name, driver)
         check_unchanged(
             errors,
             {
-                f"{path}.nodeID": (was.node_id, driver.node_id),
-                f"{path}.topologyKeys": (was.topology_keys, driver.topology_keys),
+                f"{path}.nodeID": (previous.node_id, driver.node_id),
+                f"{path}.topologyKeys": (previous.topology_keys, driver.topology_keys),
             },
         )
 
@@ -263,10 +268,10 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             Column("AttachRequired", "Whether volumes are attached before they are mounted.", "boolean"),
-            Column("PodInfoOnMount", "Whether the driver is told for which pod it mounts.", "boolean"),
-            Column("StorageCapacity", "Whether the driver publishes its free room.", "boolean"),
-            Column("TokenRequests", "Audiences of the tokens that the driver gets."),
-            Column("RequiresRepublish", "Whether mounted volumes are published again.", "boolean"),
+            Column("PodInfoOnMount", "Whether the driver receives pod information when mounting.", "boolean"),
+            Column("StorageCapacity", "Whether the driver publishes its free capacity.", "boolean"),
+            Column("TokenRequests", "Audiences of the tokens that the driver receives."),
+            Column("RequiresRepublish", "Whether mounted volumes are republished.", "boolean"),
             Column("Modes", "Persistent, Ephemeral or both."),
             AGE,
         ),
@@ -278,7 +283,7 @@ KINDS: tuple[Kind, ...] = (
         namespaced=False,
         validate=check_node,
         validate_update=check_node_update,
-        columns=(NAME, Column("Drivers", "How many drivers the node has.", "integer"), AGE),
+        columns=(NAME, Column("Drivers", "Number of drivers on the node.", "integer"), AGE),
         row=_node_row,
     ),
     Kind(

@@ -1,4 +1,4 @@
-"""Define the models of StorageClass and PersistentVolume: where claims get storage from, and its pieces.
+"""StorageClass, which describes how storage is provisioned, and PersistentVolume.
 
 Source: the Kubernetes API reference, "StorageClass" and "PersistentVolume".
 """
@@ -14,24 +14,24 @@ from orchestr8.api.pods.volumes import HostPathVolumeSource, NFSVolumeSource
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.well_known import HOSTNAME_LABEL
 
-PROVISIONER = "orchestr8.io/local"  # a folder on a disk of the node, made and removed by the node itself
+PROVISIONER = "orchestr8.io/local"  # a directory on a node's disk, created and removed by that node
 LOCAL_CLASS = "local"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"  # annotation
-PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"  # annotation of a volume that was made for a claim
-PROTECTION = "kubernetes.io/pv-protection"  # the finalizer: no volume goes while a claim is bound to it
-SELECTED_NODE = "volume.kubernetes.io/selected-node"  # annotation of a claim: where its first pod was placed
-VOLUMES_PATH = "orchestr8.io/volumes-path"  # annotation of a node: the folder that holds its volumes
-NODE_FINALIZER = "orchestr8.io/folder"  # a volume goes when its node has removed the folder
-MADE = "orchestr8.io/made"  # annotation of a volume of ours: its folder is there, so that it may never be made anew
-BUSY = "orchestr8.io/busy"  # annotation of a volume whose data is being moved or restored: until when, and why
-LEFT_ON = "orchestr8.io/left-on"  # annotation of a volume that was moved: the node that still has its old folder
+PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"  # annotation of a volume provisioned for a claim
+PROTECTION = "kubernetes.io/pv-protection"  # finalizer that keeps a volume while a claim is bound to it
+SELECTED_NODE = "volume.kubernetes.io/selected-node"  # claim annotation: the node of its first pod
+VOLUMES_PATH = "orchestr8.io/volumes-path"  # node annotation: the directory that holds its volumes
+NODE_FINALIZER = "orchestr8.io/folder"  # keeps a volume until its node has removed the directory
+MADE = "orchestr8.io/made"  # annotation of a local volume: its directory exists and must never be re-created
+BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or restored: the deadline and the reason
+LEFT_ON = "orchestr8.io/left-on"  # annotation of a moved volume: the node that still has its old directory
 
 
 class TopologySelectorLabelRequirement(ApiStruct, frozen=True, kw_only=True):
-    """A TopologySelectorLabelRequirement names a node label and the values of which it must have one."""
+    """A TopologySelectorLabelRequirement requires a node label to have one of the given values."""
 
-    key: Annotated[str, about("Label of the node.")] = always("")
-    values: Annotated[tuple[str, ...], about("Values of which it must have one.")] = always(())
+    key: Annotated[str, about("Key of the node label.")] = always("")
+    values: Annotated[tuple[str, ...], about("Allowed values of the label.")] = always(())
 
 
 class TopologySelectorTerm(ApiStruct, frozen=True, kw_only=True):
@@ -40,112 +40,117 @@ class TopologySelectorTerm(ApiStruct, frozen=True, kw_only=True):
     ATOMIC: ClassVar[bool] = True
 
     match_label_expressions: Annotated[
-        tuple[TopologySelectorLabelRequirement, ...], about("Conditions, all of which must hold.")
+        tuple[TopologySelectorLabelRequirement, ...], about("Requirements, all of which must be met.")
     ] = ()
 
 
 class StorageClass(Object, frozen=True, kw_only=True):
-    """A StorageClass names a way to provide storage. Claims refer to it by name."""
+    """A StorageClass describes a way to provision storage. Claims refer to it by name."""
 
     api_version: str = always("storage.k8s.io/v1")
     kind: str = always("StorageClass")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    allow_volume_expansion: Annotated[
-        bool | None, about("Whether a claim may ask for more later.", zero_matters=True)
-    ] = None
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    allow_volume_expansion: Annotated[bool | None, about("Whether claims may be resized later.", zero_matters=True)] = (
+        None
+    )
     allowed_topologies: Annotated[
-        tuple[TopologySelectorTerm, ...], about("Nodes on which volumes may be made; all unless set.")
+        tuple[TopologySelectorTerm, ...], about("Nodes on which volumes may be created. Defaults to all nodes.")
     ] = ()
-    mount_options: Annotated[tuple[str, ...], about("Options of the mounts, copied into each volume.")] = ()
+    mount_options: Annotated[tuple[str, ...], about("Mount options, copied into each volume.")] = ()
     parameters: Annotated[dict[str, str], about("Parameters for the provisioner.")] = {}
-    provisioner: Annotated[
-        str, about("The provisioner that creates the volumes: orchestr8.io/local or another one.")
-    ] = always("")
+    provisioner: Annotated[str, about("Provisioner that creates the volumes, such as orchestr8.io/local.")] = always("")
     reclaim_policy: Annotated[
-        str | None, about("What becomes of a volume whose claim is gone: Delete or Retain.", zero_matters=True)
+        str | None, about("What happens to a volume when its claim is deleted: Delete or Retain.", zero_matters=True)
     ] = None
     volume_binding_mode: Annotated[
         str | None,
-        about("When a volume is made: Immediate, or WaitForFirstConsumer for the first pod's node.", zero_matters=True),
+        about(
+            "When to create a volume: Immediate, or WaitForFirstConsumer to use the first pod's node.",
+            zero_matters=True,
+        ),
     ] = None
 
 
 class LocalVolumeSource(ApiStruct, frozen=True, kw_only=True):
-    """A LocalVolumeSource is a folder on the disk of one node."""
+    """A LocalVolumeSource is a directory on the disk of one node."""
 
-    fs_type: Annotated[str | None, about("File system of a device. Not used for a folder.", zero_matters=True)] = None
+    fs_type: Annotated[
+        str | None, about("File system type of a device. Ignored for a directory.", zero_matters=True)
+    ] = None
     path: Annotated[str, about("Path on the node.")] = always("")
 
 
 class VolumeNodeAffinity(ApiStruct, frozen=True, kw_only=True):
-    """VolumeNodeAffinity describes the nodes from which a volume can be reached."""
+    """VolumeNodeAffinity describes the nodes that can access a volume."""
 
-    required: Annotated[NodeSelector | None, about("What must hold for the node.")] = None
+    required: Annotated[NodeSelector | None, about("Requirements that the node must meet.")] = None
 
 
 class PersistentVolumeSpec(ApiStruct, frozen=True, kw_only=True):
     """PersistentVolumeSpec describes where the storage is and how it may be used."""
 
-    access_modes: Annotated[tuple[str, ...], about("Ways in which it may be used.", list_type="atomic")] = ()
-    aws_elastic_block_store: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    azure_disk: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    azure_file: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    capacity: Annotated[dict[str, Quantity], about("How much it holds: storage, such as 10Gi.")] = {}
-    cephfs: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    cinder: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    claim_ref: Annotated[ObjectReference | None, about("The claim it is bound to.", atomic=False)] = None
-    csi: Annotated[dict[str, Any] | None, about("Storage of a CSI driver. Not mounted.")] = None
-    fc: Annotated[dict[str, Any] | None, about("A Fibre Channel disk. Not mounted.")] = None
-    flex_volume: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    flocker: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    gce_persistent_disk: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    glusterfs: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    host_path: Annotated[HostPathVolumeSource | None, about("A path of whatever node the pod runs on.")] = None
-    iscsi: Annotated[dict[str, Any] | None, about("An iSCSI disk. Not mounted.")] = None
-    local: Annotated[LocalVolumeSource | None, about("A folder of one node.")] = None
-    mount_options: Annotated[tuple[str, ...], about("Options of the mount.")] = ()
+    access_modes: Annotated[tuple[str, ...], about("Access modes that the volume supports.", list_type="atomic")] = ()
+    aws_elastic_block_store: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    azure_disk: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    azure_file: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    capacity: Annotated[dict[str, Quantity], about("Size of the volume, such as storage: 10Gi.")] = {}
+    cephfs: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    cinder: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    claim_ref: Annotated[ObjectReference | None, about("Claim that the volume is bound to.", atomic=False)] = None
+    csi: Annotated[dict[str, Any] | None, about("Storage from a CSI driver. Not supported.")] = None
+    fc: Annotated[dict[str, Any] | None, about("A Fibre Channel disk. Not supported.")] = None
+    flex_volume: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    flocker: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    gce_persistent_disk: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    glusterfs: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    host_path: Annotated[HostPathVolumeSource | None, about("A path on whichever node the pod runs on.")] = None
+    iscsi: Annotated[dict[str, Any] | None, about("An iSCSI disk. Not supported.")] = None
+    local: Annotated[LocalVolumeSource | None, about("A directory on one node.")] = None
+    mount_options: Annotated[tuple[str, ...], about("Mount options.")] = ()
     nfs: Annotated[NFSVolumeSource | None, about("An NFS share.")] = None
-    node_affinity: Annotated[VolumeNodeAffinity | None, about("The nodes that can reach it; all unless set.")] = None
-    persistent_volume_reclaim_policy: Annotated[
-        str | None, about("What becomes of it when its claim is gone: Retain, Delete or Recycle.")
+    node_affinity: Annotated[
+        VolumeNodeAffinity | None, about("Nodes that can access the volume. Defaults to all nodes.")
     ] = None
-    photon_persistent_disk: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    portworx_volume: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    quobyte: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    rbd: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    scale_io: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
-    storage_class_name: Annotated[str | None, about("StorageClass it belongs to.")] = None
-    storageos: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
+    persistent_volume_reclaim_policy: Annotated[
+        str | None, about("What happens to the volume when its claim is deleted: Retain, Delete or Recycle.")
+    ] = None
+    photon_persistent_disk: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    portworx_volume: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    quobyte: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    rbd: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    scale_io: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
+    storage_class_name: Annotated[str | None, about("StorageClass that the volume belongs to.")] = None
+    storageos: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     volume_attributes_class_name: Annotated[
-        str | None, about("Class of changeable attributes. Not carried out.", zero_matters=True)
+        str | None, about("Name of a VolumeAttributesClass. Has no effect.", zero_matters=True)
     ] = None
     volume_mode: Annotated[str | None, about("Filesystem, or Block for a raw device.", zero_matters=True)] = None
-    vsphere_volume: Annotated[dict[str, Any] | None, about("An old kind of storage. Not mounted.")] = None
+    vsphere_volume: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
 
 
 class PersistentVolumeStatus(ApiStruct, frozen=True, kw_only=True):
     """PersistentVolumeStatus describes whether a volume is available, bound, released or failed."""
 
-    last_phase_transition_time: Annotated[Time | None, about("When the phase changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
+    last_phase_transition_time: Annotated[Time | None, about("Time of the last phase change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
     phase: Annotated[str | None, about("Pending, Available, Bound, Released or Failed.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
 
 
 class PersistentVolume(Object, frozen=True, kw_only=True):
-    """A PersistentVolume is a piece of storage of the cluster."""
+    """A PersistentVolume is a unit of storage in the cluster, which a claim can bind to."""
 
     api_version: str = always("v1")
     kind: str = always("PersistentVolume")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PersistentVolumeSpec, about("Desired state.")] = empty(PersistentVolumeSpec)
-    status: Annotated[PersistentVolumeStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[PersistentVolumeStatus, about("Observed state. Set by the system, not by users.")] = empty(
         PersistentVolumeStatus
     )
 
 
 def is_ours(volume: PersistentVolume) -> bool:
-    """Return whether the node makes and removes the volume's folder."""
+    """Return whether our local provisioner manages the volume, so that a node creates and removes its directory."""
     return volume.metadata.annotations.get(PROVISIONED_BY) == PROVISIONER
 
 
@@ -161,9 +166,9 @@ def node_of(volume: PersistentVolume) -> str:
     return ""
 
 
-OLD_CLASS = "volume.beta.kubernetes.io/storage-class"  # an annotation, from before there was a field for it
+OLD_CLASS = "volume.beta.kubernetes.io/storage-class"  # annotation that predates storageClassName
 
 
 def class_of(obj: PersistentVolumeClaim | PersistentVolume) -> str | None:
-    """Return the object's StorageClass, or None when nobody has named one. The annotation wins, as in Kubernetes."""
+    """Return the object's StorageClass, or None if it has none. As in Kubernetes, the annotation wins."""
     return obj.metadata.annotations.get(OLD_CLASS, obj.spec.storage_class_name)

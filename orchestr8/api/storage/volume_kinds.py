@@ -1,4 +1,4 @@
-"""Show claims, volumes and storage classes in tables, and describe their kinds."""
+"""Table columns and Kind definitions for claims, volumes and storage classes."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from orchestr8.api.storage.volume_rules import (
     default_volume,
 )
 
-_SHORT = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
+_ABBREVIATIONS = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
 _UNSET = "<unset>"
 
 
 def access_modes(modes: Iterable[str]) -> str:
     """Abbreviate access modes, always in the same order: ``("ReadWriteOnce", "ReadOnlyMany")`` becomes ``RWO,ROX``."""
     present = set(modes)
-    return ",".join(short for mode, short in _SHORT.items() if mode in present)
+    return ",".join(short for mode, short in _ABBREVIATIONS.items() if mode in present)
 
 
 def is_default(storage_class: StorageClass) -> bool:
@@ -85,7 +85,7 @@ def _phase(obj: Object, phase: str | None) -> str:
     return "Terminating" if obj.metadata.deletion_timestamp is not None else phase or ""
 
 
-_ATTRIBUTES = Column("VolumeAttributesClass", "Class of changeable attributes.")
+_ATTRIBUTES = Column("VolumeAttributesClass", "Name of the VolumeAttributesClass.")
 _MODE = Column("VolumeMode", "Filesystem or Block.", priority=1)
 
 
@@ -102,8 +102,8 @@ KINDS: tuple[Kind, ...] = (
             Column("Status", "Pending, Bound, Lost or Terminating."),
             Column("Volume", "The volume that the claim is bound to."),
             Column("Capacity", "Size of the volume."),
-            Column("Access Modes", "Ways in which the volume can be used."),
-            Column("StorageClass", "Where the storage comes from."),
+            Column("Access Modes", "Access modes of the volume."),
+            Column("StorageClass", "Name of the StorageClass."),
             _ATTRIBUTES,
             AGE,
             _MODE,
@@ -121,11 +121,11 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             Column("Capacity", "Size of the volume."),
-            Column("Access Modes", "Ways in which the volume can be used."),
-            Column("Reclaim Policy", "What becomes of the volume when its claim is gone."),
+            Column("Access Modes", "Access modes of the volume."),
+            Column("Reclaim Policy", "What happens to the volume when its claim is deleted."),
             Column("Status", "Available, Bound, Released or Failed."),
             Column("Claim", "The claim that the volume is bound to."),
-            Column("StorageClass", "Where the storage comes from."),
+            Column("StorageClass", "Name of the StorageClass."),
             _ATTRIBUTES,
             Column("Reason", "Why the volume is in this state."),
             AGE,
@@ -142,10 +142,10 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_class_update,
         columns=(
             NAME,
-            Column("Provisioner", "Who makes the volumes."),
-            Column("ReclaimPolicy", "What becomes of a volume whose claim is gone."),
-            Column("VolumeBindingMode", "When a volume is made."),
-            Column("AllowVolumeExpansion", "Whether claims may ask for more later."),
+            Column("Provisioner", "Provisioner that creates the volumes."),
+            Column("ReclaimPolicy", "What happens to a volume when its claim is deleted."),
+            Column("VolumeBindingMode", "When a volume is created."),
+            Column("AllowVolumeExpansion", "Whether claims may be resized later."),
             AGE,
         ),
         row=_class_row,

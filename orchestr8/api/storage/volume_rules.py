@@ -1,4 +1,4 @@
-"""Fill in and validate PersistentVolumeClaims, PersistentVolumes and StorageClasses. Source: the API reference."""
+"""Defaults and validation for PersistentVolumeClaim, PersistentVolume and StorageClass. Source: the API reference."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ _OLD_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "Volu
 
 
 def default_claim(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
-    claim = _protected(claim, claims.PROTECTION)
+    claim = _with_finalizer(claim, claims.PROTECTION)
     spec = _with_both_sources(default_claim_spec(claim.spec))
     return change(claim, spec=spec, status=fill(claim.status, phase="Pending"))
 
 
 def _with_both_sources(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaimSpec:
-    """Return the spec with its source in both fields, as provisioners read either.
+    """Return the spec with its data source in both fields, because provisioners may read either.
 
-    The older field on its own knows claims and snapshots only, and Kubernetes drops anything else from it.
+    The older field on its own supports only claims and snapshots, and Kubernetes drops any other value from it.
     """
     local, reference = spec.data_source, spec.data_source_ref
     if reference is not None:
@@ -46,12 +46,12 @@ def _with_both_sources(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaim
 
 
 def default_claim_spec(spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaimSpec:
-    """Fill in a claim's defaults but for the StorageClass, which admission and the volume controller know."""
+    """Apply a claim's defaults, except the StorageClass, which admission and the volume controller set."""
     return fill(spec, volume_mode="Filesystem")
 
 
 def default_volume(volume: PersistentVolume) -> PersistentVolume:
-    volume = _protected(volume, storage.PROTECTION)
+    volume = _with_finalizer(volume, storage.PROTECTION)
     spec = fill(volume.spec, volume_mode="Filesystem", persistent_volume_reclaim_policy="Retain")
     if spec.host_path is not None and spec.host_path.type is None:
         spec = change(spec, host_path=change(spec.host_path, type=""))
@@ -62,7 +62,7 @@ def default_class(storage_class: StorageClass) -> StorageClass:
     return fill(storage_class, reclaim_policy="Delete", volume_binding_mode="Immediate")
 
 
-def _protected(obj: K, finalizer: str) -> K:
+def _with_finalizer(obj: K, finalizer: str) -> K:
     meta = obj.metadata
     if meta.deletion_timestamp is not None or finalizer in meta.finalizers:
         return obj
@@ -72,7 +72,7 @@ def _protected(obj: K, finalizer: str) -> K:
 ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 VOLUME_MODES = ("Filesystem", "Block")
 MOUNTED = ("hostPath", "local", "nfs")
-# Fields of a volume's spec that say something else than where it is.
+# Fields of a volume's spec that are not volume sources.
 _NOT_SOURCES = frozenset(
     (
         "accessModes",
@@ -105,12 +105,14 @@ def check_claim_spec(errors: FieldErrors, spec: PersistentVolumeClaimSpec, path:
 
 
 def check_claim_update(errors: FieldErrors, old: PersistentVolumeClaim, new: PersistentVolumeClaim) -> None:
-    """Check that only the size grows, or a bound claim gets other attributes. Class and volume may be filled in."""
+    """Allow only a larger size, other attributes on a bound claim, and setting an unset class or volume name."""
     allowed = msgspec.structs.replace(new.spec, resources=old.spec.resources)
     if old.status.phase == "Bound":
         allowed = change(allowed, volume_attributes_class_name=old.spec.volume_attributes_class_name)
     if old.status.current_volume_attributes_class_name and not new.spec.volume_attributes_class_name:
-        errors.forbidden("spec.volumeAttributesClassName", "cannot be unset once the volume has the attributes")
+        errors.forbidden(
+            "spec.volumeAttributesClassName", "cannot be unset once the attributes are applied to the volume"
+        )
     if not old.spec.volume_name:
         allowed = msgspec.structs.replace(allowed, volume_name=old.spec.volume_name)
     if old.spec.storage_class_name is None:
@@ -126,7 +128,7 @@ def check_claim_update(errors: FieldErrors, old: PersistentVolumeClaim, new: Per
     if quantity.parse(after) < quantity.parse(before):
         errors.forbidden("spec.resources.requests.storage", "field can not be less than its previous value")
     elif old.status.phase != "Bound":
-        errors.forbidden("spec.resources.requests.storage", "only a bound claim can ask for more")
+        errors.forbidden("spec.resources.requests.storage", "only a bound claim can be resized")
 
 
 def check_volume(errors: FieldErrors, volume: PersistentVolume) -> None:
@@ -194,7 +196,7 @@ def check_class_update(errors: FieldErrors, old: StorageClass, new: StorageClass
 
 
 def sources_of(spec: PersistentVolumeSpec) -> list[str]:
-    """Return the JSON names of the volume sources that a spec sets. Exactly one is right."""
+    """Return the JSON names of the volume sources that a spec sets. A valid spec has exactly one."""
     return [
         field.name
         for field in fields_of(PersistentVolumeSpec).values()
@@ -203,7 +205,7 @@ def sources_of(spec: PersistentVolumeSpec) -> list[str]:
 
 
 def sources_of_others() -> list[str]:
-    """Return the volume sources that Kubernetes knows and that are not mounted here."""
+    """Return the volume sources that Kubernetes defines but we do not support."""
     return [name for name in fields_of(PersistentVolumeSpec) if name not in _NOT_SOURCES and name not in MOUNTED]
 
 

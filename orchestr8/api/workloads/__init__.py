@@ -1,1 +1,1 @@
-"""Define the kinds that make pods, scale them and bound their interruption."""
+"""Kinds that create pods, scale them and limit their disruption."""

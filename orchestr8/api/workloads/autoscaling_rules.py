@@ -1,4 +1,4 @@
-"""Fill in and validate HorizontalPodAutoscalers, and show them in tables."""
+"""Defaults, validation and table columns for HorizontalPodAutoscaler."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def default_autoscaler(autoscaler: HorizontalPodAutoscaler) -> HorizontalPodAuto
         spec = change(spec, metrics=(cpu,))
     if spec.behavior is not None:
         up, down = scaling_rules(spec.behavior)
-        written = spec.behavior.scale_down or HPAScalingRules()  # Kubernetes acts on this default without storing it
-        down = change(down, stabilization_window_seconds=written.stabilization_window_seconds)
+        specified = spec.behavior.scale_down or HPAScalingRules()  # Kubernetes applies this default without storing it
+        down = change(down, stabilization_window_seconds=specified.stabilization_window_seconds)
         spec = change(spec, behavior=change(spec.behavior, scale_up=up, scale_down=down))
     return change(autoscaler, spec=spec)
 
 
 def scaling_rules(behavior: HorizontalPodAutoscalerBehavior | None) -> tuple[HPAScalingRules, HPAScalingRules]:
-    """Return the complete scaling_rules for scaling up and down, given those that the user has set."""
+    """Return the rules for scaling up and down, with defaults for anything that the user has not set."""
     behavior = behavior or HorizontalPodAutoscalerBehavior()
     up = fill(behavior.scale_up or HPAScalingRules(), select_policy="Max", stabilization_window_seconds=0)
     down = fill(
@@ -59,7 +59,7 @@ def scaling_rules(behavior: HorizontalPodAutoscalerBehavior | None) -> tuple[HPA
     return up, change(down, policies=(_DOUBLE,)) if not down.policies else down
 
 
-# type of a metric: its field, the targets that it may have
+# By metric type: its field and its allowed targets.
 _SOURCES = {
     "ContainerResource": ("containerResource", ("averageUtilization", "averageValue")),
     "External": ("external", ("averageValue", "value")),
@@ -140,7 +140,7 @@ def _check_identifier(errors: FieldErrors, metric: MetricIdentifier, path: str) 
 
 
 def _check_target(errors: FieldErrors, target: MetricTarget, allowed: tuple[str, ...], path: str) -> None:
-    """Check that one of the ``allowed`` amounts is set, for a resource only one, and that all are positive."""
+    """Check that an ``allowed`` amount is set (exactly one for a resource) and that all amounts are positive."""
     errors.one_of(f"{path}.type", target.type, ("AverageValue", "Utilization", "Value"), optional=False)
     amounts = {
         "averageUtilization": target.average_utilization,
@@ -195,7 +195,7 @@ def _autoscaler_row(autoscaler: HorizontalPodAutoscaler, now: dt.datetime) -> li
 
 
 def _metrics_text(metrics: tuple[MetricSpec, ...], statuses: tuple[MetricStatus, ...]) -> str:
-    """Show the current value and the target of each metric, and how many more metrics there are."""
+    """Format the current value and target of the first metrics, and the number of remaining metrics."""
     shown = []
     for metric in metrics[:_METRICS_SHOWN]:
         field = _SOURCE_FIELDS.get(metric.type, "")
@@ -213,7 +213,7 @@ def _metrics_text(metrics: tuple[MetricSpec, ...], statuses: tuple[MetricStatus,
 
 
 def _metric_name(source: Any) -> str:
-    """Return the name of a metric's source in the spec or the status, which is a resource or a metric."""
+    """Return the resource name or metric name of a metric source in the spec or status."""
     return str(source.metric.name if hasattr(source, "metric") else source.name)
 
 
@@ -246,11 +246,11 @@ KINDS: tuple[Kind, ...] = (
         validate=check_autoscaler,
         columns=(
             NAME,
-            Column("Reference", "The workload whose replicas it sets."),
-            Column("Targets", "Where each measure is, and where it should be."),
-            Column("MinPods", "Never fewer replicas than this."),
-            Column("MaxPods", "Never more replicas than this.", type="integer"),
-            Column("Replicas", "Replicas there are.", type="integer"),
+            Column("Reference", "Workload to scale."),
+            Column("Targets", "Current and target value of each metric."),
+            Column("MinPods", "Minimum number of replicas."),
+            Column("MaxPods", "Maximum number of replicas.", type="integer"),
+            Column("Replicas", "Current number of replicas.", type="integer"),
             AGE,
         ),
         row=_autoscaler_row,

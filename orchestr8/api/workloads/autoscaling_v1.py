@@ -1,7 +1,7 @@
-"""Define HorizontalPodAutoscaler as autoscaling/v1 has it: with a single metric, the CPU that pods use.
+"""HorizontalPodAutoscaler in autoscaling/v1, whose only metric is the pods' CPU usage.
 
-What v1 has no field for is kept in annotations. Their names and their form, that of autoscaling/v2beta1, are
-Kubernetes'. Sources: the API reference, autoscaling/v1; Kubernetes, "Horizontal Pod Autoscaling", section "API Object".
+Fields that v1 lacks are kept in annotations, with Kubernetes' names and format (that of autoscaling/v2beta1). Sources:
+the API reference, autoscaling/v1; Kubernetes, "Horizontal Pod Autoscaling", section "API Object".
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _PREFIX = "autoscaling.alpha.kubernetes.io/"
 METRICS, CURRENT_METRICS = f"{_PREFIX}metrics", f"{_PREFIX}current-metrics"
 BEHAVIOR, CONDITIONS = f"{_PREFIX}behavior", f"{_PREFIX}conditions"
 _ANNOTATIONS = (METRICS, CURRENT_METRICS, BEHAVIOR, CONDITIONS)
-# Source of a measure -> place of each value in v2 -> its name in an annotation; @: "target", or "current" in a status.
+# Metric source -> path of a value in v2 -> its name in the annotation. @ stands for "target", or "current" in a status.
 _RESOURCE = {"name": "name", "@.averageUtilization": "@AverageUtilization", "@.averageValue": "@AverageValue"}
 _FLAT: dict[str, dict[str, str]] = {
     "containerResource": {"container": "container", **_RESOURCE},
@@ -44,7 +44,7 @@ _AMOUNTS = {"averageUtilization": "Utilization", "averageValue": "AverageValue",
 
 
 class CrossVersionObjectReference(ApiStruct, frozen=True, kw_only=True):
-    """A CrossVersionObjectReference names another object of the same namespace."""
+    """A CrossVersionObjectReference identifies another object in the same namespace."""
 
     ATOMIC: ClassVar[bool] = True
 
@@ -54,17 +54,16 @@ class CrossVersionObjectReference(ApiStruct, frozen=True, kw_only=True):
 
 
 class HorizontalPodAutoscalerSpec(ApiStruct, frozen=True, kw_only=True):
-    """HorizontalPodAutoscalerSpec names a workload, the CPU usage that its replicas follow and their limits."""
+    """HorizontalPodAutoscalerSpec specifies a workload, its target CPU usage and its replica limits."""
 
-    max_replicas: Annotated[Int32, about("Never more replicas than this.")] = always(0)
-    min_replicas: Annotated[Int32 | None, about("Never fewer replicas than this; 1 unless set.", zero_matters=True)] = (
-        None
-    )
-    scale_target_ref: Annotated[CrossVersionObjectReference, about("The workload whose number is set.")] = empty(
+    max_replicas: Annotated[Int32, about("Maximum number of replicas.")] = always(0)
+    min_replicas: Annotated[Int32 | None, about("Minimum number of replicas. Defaults to 1.", zero_matters=True)] = None
+    scale_target_ref: Annotated[CrossVersionObjectReference, about("Workload to scale.")] = empty(
         CrossVersionObjectReference
     )
     target_cpu_utilization_percentage: Annotated[
-        Int32 | None, about("Percent of the CPU that the pods request, on average; 80 unless set.", zero_matters=True)
+        Int32 | None,
+        about("Target average CPU usage as a percentage of the pods' requests. Defaults to 80.", zero_matters=True),
     ] = None
 
 
@@ -72,24 +71,22 @@ class HorizontalPodAutoscalerStatus(ApiStruct, frozen=True, kw_only=True):
     """HorizontalPodAutoscalerStatus describes the latest measurement and the latest decision."""
 
     current_cpu_utilization_percentage: Annotated[
-        Int32 | None, about("Percent of the CPU that the pods request, on average.", zero_matters=True)
+        Int32 | None, about("Average CPU usage as a percentage of the pods' requests.", zero_matters=True)
     ] = None
-    current_replicas: Annotated[Int32, about("Replicas there are.")] = always(0)
-    desired_replicas: Annotated[Int32, about("Replicas that were decided on.")] = always(0)
-    last_scale_time: Annotated[Time | None, about("When the number was changed last.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
+    current_replicas: Annotated[Int32, about("Current number of replicas.")] = always(0)
+    desired_replicas: Annotated[Int32, about("Number of replicas that the autoscaler wants.")] = always(0)
+    last_scale_time: Annotated[Time | None, about("Time of the last scaling.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
 
 
 class HorizontalPodAutoscaler(Object, frozen=True, kw_only=True):
-    """A HorizontalPodAutoscaler adjusts the number of replicas of a workload to the CPU that its pods use."""
+    """A HorizontalPodAutoscaler scales a workload's replicas based on its pods' CPU usage."""
 
     api_version: str = always("autoscaling/v1")
     kind: str = always("HorizontalPodAutoscaler")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[HorizontalPodAutoscalerSpec, about("Desired state.")] = empty(HorizontalPodAutoscalerSpec)
-    status: Annotated[HorizontalPodAutoscalerStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[HorizontalPodAutoscalerStatus, about("Observed state. Set by the system, not by users.")] = empty(
         HorizontalPodAutoscalerStatus
     )
 
@@ -97,19 +94,19 @@ class HorizontalPodAutoscaler(Object, frozen=True, kw_only=True):
 def from_v2(value: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the JSON of an autoscaler from autoscaling/v2 to v1."""
     spec, status = dict(value.get("spec") or {}), dict(value.get("status") or {})
-    metrics, measured = spec.pop("metrics", None) or [], status.pop("currentMetrics", None) or []
+    metrics, current_metrics = spec.pop("metrics", None) or [], status.pop("currentMetrics", None) or []
     cpu = next((metric for metric in metrics if _cpu_percent(metric, "target") is not None), None)
     if cpu is not None:
         spec["targetCPUUtilizationPercentage"] = _cpu_percent(cpu, "target")
     percent = next(
-        (cpu_percent for each in measured if (cpu_percent := _cpu_percent(each, "current")) is not None), None
+        (cpu_percent for each in current_metrics if (cpu_percent := _cpu_percent(each, "current")) is not None), None
     )
     if percent is not None:
         status["currentCPUUtilizationPercentage"] = percent
     without_field = {
-        METRICS: [_flat(metric, "target") for metric in metrics if metric is not cpu],
+        METRICS: [_to_annotation_metric(metric, "target") for metric in metrics if metric is not cpu],
         BEHAVIOR: spec.pop("behavior", None),
-        CURRENT_METRICS: [_flat(metric, "current") for metric in measured],
+        CURRENT_METRICS: [_to_annotation_metric(metric, "current") for metric in current_metrics],
         CONDITIONS: status.pop("conditions", None),
     }
     annotations = {name: msgspec.json.encode(item).decode() for name, item in without_field.items() if item}
@@ -117,45 +114,49 @@ def from_v2(value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def to_v2(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert the JSON of an autoscaler, or of a part of one that is applied, from autoscaling/v1 to v2.
+    """Convert the JSON of an autoscaler, or of a partial apply configuration, from autoscaling/v1 to v2.
 
-    Raises BadRequest for an annotation that cannot be read.
+    Raises BadRequest for a malformed annotation.
     """
     annotations = (value.get("metadata") or {}).get("annotations") or {}
     converted = _with_annotations(value, {})
     spec, status = dict(value.get("spec") or {}), dict(value.get("status") or {})
     percent = spec.pop("targetCPUUtilizationPercentage", None)
-    metrics = [_of_cpu(percent, "target")] if percent is not None else []
-    metrics += [_nested(metric, "target") for metric in _read(annotations, METRICS, list)]
+    metrics = [_cpu_metric(percent, "target")] if percent is not None else []
+    metrics += [_from_annotation_metric(metric, "target") for metric in _read_annotation(annotations, METRICS, list)]
     percent = status.pop("currentCPUUtilizationPercentage", None)
-    measured = [_nested(metric, "current") for metric in _read(annotations, CURRENT_METRICS, list)]
-    if not measured and percent is not None:
-        measured = [_of_cpu(percent, "current")]
-    more = {"metrics": metrics, "behavior": _read(annotations, BEHAVIOR, dict, _in_camel_case)}
+    current_metrics = [
+        _from_annotation_metric(metric, "current") for metric in _read_annotation(annotations, CURRENT_METRICS, list)
+    ]
+    if not current_metrics and percent is not None:
+        current_metrics = [_cpu_metric(percent, "current")]
+    more = {"metrics": metrics, "behavior": _read_annotation(annotations, BEHAVIOR, dict, _in_camel_case)}
     spec |= {name: item for name, item in more.items() if item}
-    more = {"currentMetrics": measured, "conditions": _read(annotations, CONDITIONS, list)}
+    more = {"currentMetrics": current_metrics, "conditions": _read_annotation(annotations, CONDITIONS, list)}
     status |= {name: item for name, item in more.items() if item}
     return converted | {name: item for name, item in (("spec", spec), ("status", status)) if item or name in value}
 
 
 def _with_annotations(value: Mapping[str, Any], ours: Mapping[str, str]) -> dict[str, Any]:
-    """Return ``value`` with ``ours`` in place of all annotations that we wrote before."""
+    """Return ``value`` with its conversion annotations replaced by ``ours``."""
     metadata = dict(value.get("metadata") or {})
-    own = {name: text for name, text in (metadata.pop("annotations", None) or {}).items() if name not in _ANNOTATIONS}
-    if own or ours:
-        metadata["annotations"] = {**own, **ours}
+    others = {
+        name: text for name, text in (metadata.pop("annotations", None) or {}).items() if name not in _ANNOTATIONS
+    }
+    if others or ours:
+        metadata["annotations"] = {**others, **ours}
     return {**value, "metadata": metadata} if metadata or "metadata" in value else dict(value)
 
 
-def _read(
-    annotations: Mapping[str, str], name: str, shape: type, changed: Callable[[Any], Any] = lambda content: content
+def _read_annotation(
+    annotations: Mapping[str, str], name: str, shape: type, transform: Callable[[Any], Any] = lambda content: content
 ) -> Any:
     try:
-        return changed(msgspec.json.decode(annotations.get(name) or msgspec.json.encode(shape()), type=shape))
+        return transform(msgspec.json.decode(annotations.get(name) or msgspec.json.encode(shape()), type=shape))
     except (msgspec.DecodeError, UnicodeError) as error:
         raise BadRequest(f"metadata.annotations[{name}]: {error}") from error
     except RecursionError as error:
-        raise BadRequest(f"metadata.annotations[{name}]: nested too deep") from error
+        raise BadRequest(f"metadata.annotations[{name}]: nested too deeply") from error
 
 
 def _cpu_percent(metric: Mapping[str, Any], side: str) -> int | None:
@@ -164,12 +165,14 @@ def _cpu_percent(metric: Mapping[str, Any], side: str) -> int | None:
     return percent
 
 
-def _of_cpu(percent: int, side: str) -> dict[str, Any]:
-    return _nested({"type": "Resource", "resource": {"name": "cpu", f"{side}AverageUtilization": percent}}, side)
+def _cpu_metric(percent: int, side: str) -> dict[str, Any]:
+    return _from_annotation_metric(
+        {"type": "Resource", "resource": {"name": "cpu", f"{side}AverageUtilization": percent}}, side
+    )
 
 
-def _flat(metric: Mapping[str, Any], side: str) -> dict[str, Any]:
-    """Convert a metric of v2 to the form that annotations have. ``side`` is target or current."""
+def _to_annotation_metric(metric: Mapping[str, Any], side: str) -> dict[str, Any]:
+    """Convert a v2 metric to the annotation format. ``side`` is target or current."""
     kind, flat = _source(metric), dict[str, Any]()
     for path, name in _FLAT.get(kind, {}).items():
         outer, _, inner = path.replace("@", side).partition(".")
@@ -180,10 +183,10 @@ def _flat(metric: Mapping[str, Any], side: str) -> dict[str, Any]:
     return {"type": metric.get("type"), kind: flat}
 
 
-def _nested(metric: Any, side: str) -> dict[str, Any]:
-    """Convert a metric of an annotation to v2. Values of a wrong type are left to whoever reads the whole object."""
+def _from_annotation_metric(metric: Any, side: str) -> dict[str, Any]:
+    """Convert a metric from an annotation to v2. Type errors are reported when the whole object is decoded."""
     if not isinstance(metric, dict) or not isinstance(metric.get(_source(metric)), dict):
-        raise BadRequest(f"metadata.annotations: {msgspec.json.encode(metric).decode()[:200]} is no measure")
+        raise BadRequest(f"metadata.annotations: {msgspec.json.encode(metric).decode()[:200]} is not a valid metric")
     kind, nested = _source(metric), dict[str, Any]()
     for path, name in _FLAT.get(kind, {}).items():
         outer, _, inner = path.replace("@", side).partition(".")
@@ -195,7 +198,7 @@ def _nested(metric: Any, side: str) -> dict[str, Any]:
             nested[outer] = item
     if side == "target":
         amounts = nested.get("target", {})
-        # Old programs write "0" for the value that they do not mean.
+        # Old clients write "0" for the value that they do not use.
         chosen = next((name for name in _AMOUNTS if name in amounts), None)
         nested["target"] = {"type": _AMOUNTS[chosen], chosen: amounts[chosen]} if chosen is not None else {}
     return {"type": metric.get("type"), kind: nested}
@@ -208,7 +211,7 @@ def _source(metric: Mapping[str, Any]) -> str:
 
 
 def _in_camel_case(value: Any) -> Any:
-    """Correct the case of this one annotation's keys, which Kubernetes writes as ``{"ScaleUp": {"Policies": ...}}``."""
+    """Convert keys to camel case. Kubernetes writes this annotation as ``{"ScaleUp": {"Policies": ...}}``."""
     if isinstance(value, list):
         return [_in_camel_case(item) for item in value]
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""Define DaemonSet: a pod on every node that fits. Source: the API reference, "Workload Resources"."""
+"""DaemonSet: one pod on every eligible node. Source: the Kubernetes API reference, "Workload Resources"."""
 
 from __future__ import annotations
 
@@ -22,16 +22,14 @@ from orchestr8.api.workloads.template_rules import (
 
 
 class RollingUpdateDaemonSet(ApiStruct, frozen=True, kw_only=True):
-    """RollingUpdateDaemonSet sets on how many nodes the pod may be missing, or run twice; one of the two is 0."""
+    """RollingUpdateDaemonSet limits how many nodes may have no pod, or two pods. Exactly one limit must be 0."""
 
     max_surge: Annotated[
         IntOrString | None,
-        about(
-            "On how many nodes the new pod may start before the old one ends, as number or percentage; 0 unless set."
-        ),
+        about("Number or percentage of nodes that may start the new pod before the old pod stops. Defaults to 0."),
     ] = None
     max_unavailable: Annotated[
-        IntOrString | None, about("On how many nodes the pod may be missing, as number or percentage; 1 unless set.")
+        IntOrString | None, about("Number or percentage of nodes whose pod may be unavailable. Defaults to 1.")
     ] = None
 
 
@@ -39,15 +37,15 @@ class DaemonSetUpdateStrategy(ApiStruct, frozen=True, kw_only=True):
     """DaemonSetUpdateStrategy describes how pods are replaced when the template changes."""
 
     rolling_update: Annotated[RollingUpdateDaemonSet | None, about("Settings of a rolling update.")] = None
-    type: Annotated[str | None, about("RollingUpdate, or OnDelete: only pods that somebody deletes.")] = None
+    type: Annotated[str | None, about("RollingUpdate, or OnDelete to replace pods only when they are deleted.")] = None
 
 
 class DaemonSetCondition(ApiStruct, frozen=True, kw_only=True):
     """DaemonSetCondition describes one aspect of the state of a DaemonSet."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -55,15 +53,13 @@ class DaemonSetCondition(ApiStruct, frozen=True, kw_only=True):
 class DaemonSetSpec(ApiStruct, frozen=True, kw_only=True):
     """DaemonSetSpec describes the pod that every matching node should run and how it is updated."""
 
-    min_ready_seconds: Annotated[Int32 | None, about("For how many seconds a pod must be ready to be available.")] = (
-        None
-    )
+    min_ready_seconds: Annotated[Int32 | None, about("Seconds that a pod must be ready to count as available.")] = None
     revision_history_limit: Annotated[
-        Int32 | None, about("How many old templates are kept for going back; 10 unless set.", zero_matters=True)
+        Int32 | None, about("Number of old revisions to keep for rollbacks. Defaults to 10.", zero_matters=True)
     ] = None
-    selector: Annotated[LabelSelector | None, about("Which pods belong to it.")] = None
+    selector: Annotated[LabelSelector | None, about("Selects the pods that it manages.")] = None
     template: Annotated[
-        PodTemplateSpec, about("The pod to make on each node that its node selector, affinity and tolerations allow.")
+        PodTemplateSpec, about("Pod to create on each node that its node selector, affinity and tolerations allow.")
     ] = empty(PodTemplateSpec)
     update_strategy: Annotated[
         DaemonSetUpdateStrategy | None, about("How pods are replaced when the template changes.")
@@ -71,24 +67,24 @@ class DaemonSetSpec(ApiStruct, frozen=True, kw_only=True):
 
 
 class DaemonSetStatus(ApiStruct, frozen=True, kw_only=True):
-    """DaemonSetStatus describes the observed state of a DaemonSet. Its numbers count nodes."""
+    """DaemonSetStatus describes the observed state of a DaemonSet. All counts are numbers of nodes."""
 
     collision_count: Annotated[
-        Int32 | None, about("How often a name for a revision was taken already.", zero_matters=True)
+        Int32 | None, about("Number of name collisions when creating revisions.", zero_matters=True)
     ] = None
     conditions: Annotated[
-        tuple[DaemonSetCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
+        tuple[DaemonSetCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
-    current_number_scheduled: Annotated[Int32, about("Nodes that shall have the pod and do.")] = always(0)
-    desired_number_scheduled: Annotated[Int32, about("Nodes that shall have the pod.")] = always(0)
+    current_number_scheduled: Annotated[Int32, about("Nodes that should run the pod and do.")] = always(0)
+    desired_number_scheduled: Annotated[Int32, about("Nodes that should run the pod.")] = always(0)
     number_available: Annotated[Int32 | None, about("Nodes whose pod has been ready for minReadySeconds.")] = None
-    number_misscheduled: Annotated[Int32, about("Nodes that have the pod and shall not.")] = always(0)
+    number_misscheduled: Annotated[Int32, about("Nodes that run the pod but should not.")] = always(0)
     number_ready: Annotated[Int32, about("Nodes whose pod is ready.")] = always(0)
-    number_unavailable: Annotated[Int32 | None, about("Nodes that shall have the pod and have none available.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
+    number_unavailable: Annotated[Int32 | None, about("Nodes that should run the pod but have no available pod.")] = (
         None
     )
-    updated_number_scheduled: Annotated[Int32 | None, about("Nodes whose pod has the newest template.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    updated_number_scheduled: Annotated[Int32 | None, about("Nodes whose pod uses the latest template.")] = None
 
 
 class DaemonSet(Object, frozen=True, kw_only=True):
@@ -96,9 +92,9 @@ class DaemonSet(Object, frozen=True, kw_only=True):
 
     api_version: str = always("apps/v1")
     kind: str = always("DaemonSet")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[DaemonSetSpec, about("Desired state.")] = empty(DaemonSetSpec)
-    status: Annotated[DaemonSetStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[DaemonSetStatus, about("Observed state. Set by the system, not by users.")] = empty(
         DaemonSetStatus
     )
 
@@ -131,10 +127,10 @@ def _check_update(errors: FieldErrors, spec: DaemonSetSpec) -> None:
         return
     check_amount(errors, rolling.max_unavailable, f"{path}.rollingUpdate.maxUnavailable", most_percent=100)
     check_amount(errors, rolling.max_surge, f"{path}.rollingUpdate.maxSurge", most_percent=100)
-    stays, surges = is_zero(rolling.max_unavailable), not is_zero(rolling.max_surge)
-    if stays and not surges:
+    no_unavailable, surges = is_zero(rolling.max_unavailable), not is_zero(rolling.max_surge)
+    if no_unavailable and not surges:
         errors.required(f"{path}.rollingUpdate.maxUnavailable", "cannot be 0 when maxSurge is 0")
-    elif surges and not stays:
+    elif surges and not no_unavailable:
         errors.invalid(
             f"{path}.rollingUpdate.maxSurge", rolling.max_surge, "may not be set when maxUnavailable is non-zero"
         )
@@ -168,11 +164,11 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_selector_update,
         columns=(
             NAME,
-            Column("Desired", "Nodes that shall have the pod.", type="integer"),
-            Column("Current", "Nodes that shall have the pod and do.", type="integer"),
+            Column("Desired", "Nodes that should run the pod.", type="integer"),
+            Column("Current", "Nodes that should run the pod and do.", type="integer"),
             Column("Ready", "Nodes whose pod is ready.", type="integer"),
-            Column("Up-to-date", "Nodes whose pod has the newest template.", type="integer"),
-            Column("Available", "Nodes whose pod has been ready long enough.", type="integer"),
+            Column("Up-to-date", "Nodes whose pod uses the latest template.", type="integer"),
+            Column("Available", "Nodes whose pod has been ready for minReadySeconds.", type="integer"),
             Column("Node Selector", "Labels that a node must have."),
             AGE,
             *TEMPLATE,

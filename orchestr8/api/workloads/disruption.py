@@ -1,4 +1,4 @@
-"""Define PodDisruptionBudget: how many pods may be taken away at once. Source: the API reference, policy/v1."""
+"""PodDisruptionBudget: a limit on concurrent evictions. Source: the Kubernetes API reference, policy/v1."""
 
 from __future__ import annotations
 
@@ -20,37 +20,35 @@ EVICTION_POLICIES = ("IfHealthyBudget", ALWAYS_ALLOW)
 
 
 class PodDisruptionBudgetSpec(ApiStruct, frozen=True, kw_only=True):
-    """PodDisruptionBudgetSpec selects the protected pods and says how many of them may be missing."""
+    """PodDisruptionBudgetSpec selects the protected pods and limits how many of them may be unavailable."""
 
     max_unavailable: Annotated[
-        IntOrString | None, about("How many of the wanted pods may be missing, as number or percentage.")
+        IntOrString | None, about("Number or percentage of the expected pods that may be unavailable.")
     ] = None
     min_available: Annotated[
-        IntOrString | None, about("How many pods must be left, as number or as percentage of the wanted ones.")
+        IntOrString | None, about("Number or percentage of the expected pods that must stay available.")
     ] = None
     selector: Annotated[
-        LabelSelector | None, about("Which pods are protected; an empty selector means all.", strategy="replace")
+        LabelSelector | None, about("Selects the protected pods. An empty selector matches all.", strategy="replace")
     ] = None
     unhealthy_pod_eviction_policy: Annotated[
         str | None,
-        about("When pods that are not ready may go: IfHealthyBudget (enough others are ready) or AlwaysAllow."),
+        about("When unready pods may be evicted: IfHealthyBudget (if enough others are ready) or AlwaysAllow."),
     ] = None
 
 
 class PodDisruptionBudgetStatus(ApiStruct, frozen=True, kw_only=True):
-    """PodDisruptionBudgetStatus describes how many protected pods may be evicted at the moment."""
+    """PodDisruptionBudgetStatus describes how many protected pods may currently be evicted."""
 
-    conditions: Annotated[tuple[Condition, ...], about("Aspects of the state, one per type.", merge_key="type")] = ()
+    conditions: Annotated[tuple[Condition, ...], about("Current conditions, one per type.", merge_key="type")] = ()
     current_healthy: Annotated[Int32, about("Protected pods that are ready.")] = always(0)
-    desired_healthy: Annotated[Int32, about("How many of them must stay ready.")] = always(0)
+    desired_healthy: Annotated[Int32, about("Number of pods that must stay ready.")] = always(0)
     disrupted_pods: Annotated[
-        dict[str, Time], about("Pods that somebody is about to delete, with the time since when; they do not count.")
+        dict[str, Time], about("Pods whose eviction is in progress, with its start time. They do not count as healthy.")
     ] = {}
-    disruptions_allowed: Annotated[Int32, about("How many more pods may be taken away now.")] = always(0)
-    expected_pods: Annotated[Int32, about("How many pods are wanted.")] = always(0)
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
+    disruptions_allowed: Annotated[Int32, about("Number of pods that may currently be evicted.")] = always(0)
+    expected_pods: Annotated[Int32, about("Number of pods that are expected to exist.")] = always(0)
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
 
 
 class PodDisruptionBudget(Object, frozen=True, kw_only=True):
@@ -58,9 +56,9 @@ class PodDisruptionBudget(Object, frozen=True, kw_only=True):
 
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("PodDisruptionBudget")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[PodDisruptionBudgetSpec, about("Desired state.")] = empty(PodDisruptionBudgetSpec)
-    status: Annotated[PodDisruptionBudgetStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[PodDisruptionBudgetStatus, about("Observed state. Set by the system, not by users.")] = empty(
         PodDisruptionBudgetStatus
     )
 
@@ -96,9 +94,9 @@ KINDS: tuple[Kind, ...] = (
         validate=check_budget,
         columns=(
             NAME,
-            Column("Min Available", "How many pods must be left."),
-            Column("Max Unavailable", "How many pods may be missing."),
-            Column("Allowed Disruptions", "How many more pods may be taken away now.", type="integer"),
+            Column("Min Available", "Pods that must stay available."),
+            Column("Max Unavailable", "Pods that may be unavailable."),
+            Column("Allowed Disruptions", "Number of pods that may currently be evicted.", type="integer"),
             AGE,
         ),
         row=_budget_row,

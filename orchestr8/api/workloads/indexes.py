@@ -1,5 +1,7 @@
-"""Represent sets of indexes as an indexed Job writes them: ``1,3-5,7``. Source: the API reference, "Job"
-(completedIndexes)."""
+"""Sets of indexes in the format of an indexed Job: ``1,3-5,7``.
+
+Source: the Kubernetes API reference, "Job" (completedIndexes).
+"""
 
 from __future__ import annotations
 
@@ -14,41 +16,41 @@ _PART = re.compile(r"(0|[1-9][0-9]{0,9})(?:-([1-9][0-9]{0,9}))?")
 
 
 class Indexes(msgspec.Struct, frozen=True):
-    """Hold a set of indexes as ranges: (first, last) of each unbroken run, in order."""
+    """A set of indexes, stored as sorted (first, last) ranges of consecutive numbers."""
 
     ranges: tuple[tuple[int, int], ...] = ()
 
     @staticmethod
     def of(numbers: Iterable[int]) -> Indexes:
-        return _joined((number, number) for number in numbers)
+        return _merge_ranges((number, number) for number in numbers)
 
     @staticmethod
     def parse(text: str) -> Indexes:
-        """Parse a set of indexes. Raises ValueError, also when they are not in rising order."""
+        """Parse a set of indexes. Raises ValueError if it is malformed or not in ascending order."""
         ranges: list[tuple[int, int]] = []
         for part in text.split(",") if text else ():
             match = _PART.fullmatch(part)
             if match is None:
-                raise ValueError(f"{part[:32]!r} is neither an index nor a range; write such as 0,2-4")
+                raise ValueError(f"{part[:32]!r} is neither an index nor a range; use a list such as 0,2-4")
             first, last = int(match[1]), int(match[2] or match[1])
             if match[2] and first >= last:
-                raise ValueError(f"{part!r} ends before it goes on; write such as 2-4")
+                raise ValueError(f"{part!r} must end after it starts, such as 2-4")
             if ranges and first <= ranges[-1][1]:
-                raise ValueError(f"{part!r} is not above what stands before it; write indexes in rising order, once")
+                raise ValueError(f"{part!r} is out of order; list each index once, in ascending order")
             ranges.append((first, last))
-        return _joined(ranges)
+        return _merge_ranges(ranges)
 
     @staticmethod
     def parse_leniently(text: str | None) -> Indexes:
-        """Parse the indexes of a status, ignoring parts that make no sense: anybody may have written it."""
+        """Parse the indexes in a status, skipping malformed parts, because any client may have written it."""
         ranges: list[tuple[int, int]] = []
         for part in text.split(",") if text else ():
             with contextlib.suppress(ValueError):
                 ranges += Indexes.parse(part).ranges
-        return _joined(ranges)
+        return _merge_ranges(ranges)
 
     def __str__(self) -> str:
-        """Return the set's text. Two successive indexes are written as two, more of them as a range."""
+        """Format the set. Two consecutive indexes are listed separately, and three or more form a range."""
         parts = (
             str(first) if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
             for first, last in self.ranges
@@ -63,7 +65,7 @@ class Indexes(msgspec.Struct, frozen=True):
         return position > 0 and number <= self.ranges[position - 1][1]
 
     def __or__(self, other: Indexes) -> Indexes:
-        return _joined((*self.ranges, *other.ranges))
+        return _merge_ranges((*self.ranges, *other.ranges))
 
     def below(self, bound: int) -> Indexes:
         return Indexes(tuple((first, min(last, bound - 1)) for first, last in self.ranges if first < bound))
@@ -77,7 +79,7 @@ class Indexes(msgspec.Struct, frozen=True):
         yield from range(start, bound)
 
 
-def _joined(ranges: Iterable[tuple[int, int]]) -> Indexes:
+def _merge_ranges(ranges: Iterable[tuple[int, int]]) -> Indexes:
     joined: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
         if joined and first <= joined[-1][1] + 1:

@@ -1,4 +1,4 @@
-"""Fill in the defaults of Jobs and CronJobs, show them in tables, and describe their kinds.
+"""Defaults, table columns and Kind definitions for Job and CronJob.
 
 Source: Kubernetes, "Jobs" (Pod selector, Job termination and cleanup).
 """
@@ -28,7 +28,7 @@ _NO_LIMIT = 2**31 - 1
 
 
 def default_job(job: Job) -> Job:
-    """Fill in a Job's defaults. It gets a selector of its own as soon as it has a uid."""
+    """Apply a Job's defaults. Its selector is generated as soon as it has a UID."""
     spec = change(job.spec, template=default_template(job.spec.template))
     if job.metadata.uid and not spec.manual_selector:
         spec = _select_pods(job, spec)
@@ -43,14 +43,14 @@ def default_job(job: Job) -> Job:
         manual_selector=False,
         pod_replacement_policy="TerminatingOrFailed" if spec.pod_failure_policy is None else "Failed",
     )
-    spec = change(spec, pod_failure_policy=_policy(spec.pod_failure_policy))
+    spec = change(spec, pod_failure_policy=_default_failure_policy(spec.pod_failure_policy))
     if not job.metadata.labels and spec.template.metadata.labels:
         job = with_metadata(job, labels=spec.template.metadata.labels)
     return change(job, spec=spec)
 
 
 def default_cron_job(cron_job: CronJob) -> CronJob:
-    """Fill in a CronJob's defaults. The defaults of its Jobs are filled in when a Job is made."""
+    """Apply a CronJob's defaults. Job defaults are applied when each Job is created."""
     spec = fill(
         cron_job.spec,
         concurrency_policy="Allow",
@@ -59,12 +59,14 @@ def default_cron_job(cron_job: CronJob) -> CronJob:
         failed_jobs_history_limit=1,
     )
     job = spec.job_template.spec
-    job = change(job, template=default_template(job.template), pod_failure_policy=_policy(job.pod_failure_policy))
+    job = change(
+        job, template=default_template(job.template), pod_failure_policy=_default_failure_policy(job.pod_failure_policy)
+    )
     return change(cron_job, spec=change(spec, job_template=change(spec.job_template, spec=job)))
 
 
 def _select_pods(job: Job, spec: JobSpec) -> JobSpec:
-    """Select the Job's pods by a label with its uid, which no other Job has."""
+    """Add labels and a selector based on the Job's UID, which is unique."""
     values = {JOB_NAME_LABEL: job.metadata.name, CONTROLLER_UID_LABEL: job.metadata.uid}
     own = {name: value for new, value in values.items() for name in (new, OLD_LABELS[new])}
     labels = spec.template.metadata.labels
@@ -76,7 +78,7 @@ def _select_pods(job: Job, spec: JobSpec) -> JobSpec:
     return spec
 
 
-def _policy(policy: PodFailurePolicy | None) -> PodFailurePolicy | None:
+def _default_failure_policy(policy: PodFailurePolicy | None) -> PodFailurePolicy | None:
     if policy is None:
         return None
     rules = tuple(
@@ -90,7 +92,7 @@ _STATES = ("Complete", "Failed", "Terminating", "Suspended", "FailureTarget", "S
 
 
 def job_state(job: Job) -> str:
-    """Return the Job's most telling condition, or Running when it has none."""
+    """Return the Job's most significant condition, or Running if it has none."""
     true = {each.type for each in job.status.conditions if each.status == "True"}
     if job.metadata.deletion_timestamp is not None:
         true.add("Terminating")
@@ -149,9 +151,9 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_job_update,
         columns=(
             NAME,
-            Column("Status", "Running, Suspended, Complete, Failed, or on the way there."),
-            Column("Completions", "Pods that have succeeded, of those wanted."),
-            Column("Duration", "Time from the start to the end, or until now."),
+            Column("Status", "Running, Suspended, Complete, Failed or a transitional state."),
+            Column("Completions", "Number of succeeded pods out of the required completions."),
+            Column("Duration", "How long the Job ran, or has been running."),
             AGE,
             *TEMPLATE,
         ),
@@ -167,10 +169,10 @@ KINDS: tuple[Kind, ...] = (
         validate=check_cron_job,
         columns=(
             NAME,
-            Column("Schedule", "When Jobs are made."),
-            Column("Timezone", "Zone of the schedule's times."),
-            Column("Suspend", "Whether no more Jobs are made for now."),
-            Column("Active", "Jobs that are not finished.", type="integer"),
+            Column("Schedule", "Schedule on which Jobs are created."),
+            Column("Timezone", "Time zone of the schedule."),
+            Column("Suspend", "Whether the creation of Jobs is suspended."),
+            Column("Active", "Number of unfinished Jobs.", type="integer"),
             Column("Last Schedule", "Time since the last Job was due."),
             AGE,
             *TEMPLATE,

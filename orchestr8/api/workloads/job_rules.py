@@ -1,4 +1,4 @@
-"""Validate Jobs and CronJobs. A Job's pods are fixed when it is made; how many run at once may change."""
+"""Validate Jobs and CronJobs. A Job's pod template is immutable, but its parallelism may change."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from orchestr8.api.workloads.jobs import (
 )
 
 MOST_PARALLEL_INDEXES = 100_000
-_MANY_INDEXES = 100_000  # above, what is told of failed indexes must be bounded:
-_MOST_FAILED_INDEXES = 10_000
-_CRON_JOB_NAME_CHARS = 52  # a Job's name has a dash and ten digits more
+_MANY_INDEXES = 100_000  # above this many completions, the list of failed indexes must be bounded
+_MAX_FAILED_INDEXES = 10_000
+_CRON_JOB_NAME_CHARS = 52  # a Job's name adds a dash and ten digits
 _MANAGER_CHARS = 63
-_FIXED = (
+_IMMUTABLE_FIELDS = (
     "backoff_limit_per_index",
     "completion_mode",
     "managed_by",
@@ -50,30 +50,32 @@ def check_job(errors: FieldErrors, job: Job) -> None:
         errors.required("spec.selector")
     else:
         check_selector(errors, spec.selector, "spec.selector")
-        if len(errors.causes) == causes_before:  # a broken selector has been named already
+        if len(errors.causes) == causes_before:  # an invalid selector has already been reported
             _check_selected(errors, job)
     if spec.completion_mode == "Indexed" and spec.completions and spec.parallelism:
         hostname = f"{job.metadata.name}-{spec.completions - 1}"
         if job.metadata.name and (problem := syntax.label(hostname)):
-            errors.invalid("metadata.name", job.metadata.name, f"a pod could not be called {hostname}: {problem}")
+            errors.invalid(
+                "metadata.name", job.metadata.name, f"would produce the invalid pod host name {hostname}: {problem}"
+            )
 
 
 def check_job_update(errors: FieldErrors, old: Job, new: Job) -> None:
-    was, spec = old.spec, new.spec
-    for attribute in _FIXED:
-        if getattr(was, attribute) != getattr(spec, attribute):
+    old_spec, spec = old.spec, new.spec
+    for attribute in _IMMUTABLE_FIELDS:
+        if getattr(old_spec, attribute) != getattr(spec, attribute):
             errors.invalid(f"spec.{json_name(attribute)}", getattr(spec, attribute), "field is immutable")
-    # An indexed Job grows and shrinks in both together.
-    elastic = spec.completion_mode == "Indexed" and spec.completions is not None and was.completions is not None
-    if was.completions != spec.completions and not (elastic and spec.completions == spec.parallelism):
+    # An indexed Job can be resized by changing completions and parallelism together.
+    elastic = spec.completion_mode == "Indexed" and spec.completions is not None and old_spec.completions is not None
+    if old_spec.completions != spec.completions and not (elastic and spec.completions == spec.parallelism):
         errors.invalid("spec.completions", spec.completions, "field is immutable")
-    waiting = bool(was.suspend) and old.status.start_time is None
-    if spec.template != (_with_placement_of(was.template, spec.template) if waiting else was.template):
+    waiting = bool(old_spec.suspend) and old.status.start_time is None
+    if spec.template != (_with_placement_of(old_spec.template, spec.template) if waiting else old_spec.template):
         errors.invalid(
             "spec.template",
             "",
-            "field is immutable; while the Job is suspended and has no pods, what places them may change:"
-            " labels, annotations, nodeSelector, affinity, tolerations and schedulingGates",
+            "field is immutable; only while the Job is suspended and has not started may these fields change: "
+            "labels, annotations, nodeSelector, affinity, tolerations and schedulingGates",
         )
 
 
@@ -96,13 +98,15 @@ def check_cron_job(errors: FieldErrors, cron_job: CronJob) -> None:
     path, template = "spec.jobTemplate", spec.job_template
     check_job_spec(errors, template.spec, f"{path}.spec")
     if template.spec.selector is not None:
-        errors.invalid(f"{path}.spec.selector", template.spec.selector, "each Job gets a selector of its own")
+        errors.invalid(
+            f"{path}.spec.selector", template.spec.selector, "must not be set: a selector is generated for each Job"
+        )
     if template.spec.manual_selector:
         errors.not_supported(f"{path}.spec.manualSelector", True, ("false",))
 
 
 def check_job_spec(errors: FieldErrors, spec: JobSpec, path: str) -> None:
-    """Check everything but the selector, which a CronJob's template does not have."""
+    """Check everything except the selector, which a CronJob's template does not have."""
     for name, value in (
         ("parallelism", spec.parallelism),
         ("completions", spec.completions),
@@ -118,7 +122,9 @@ def check_job_spec(errors: FieldErrors, spec: JobSpec, path: str) -> None:
         "/" not in spec.managed_by or len(spec.managed_by) > _MANAGER_CHARS or syntax.qualified_name(spec.managed_by)
     ):
         errors.invalid(
-            f"{path}.managedBy", spec.managed_by, f"must be such as example.com/name, of {_MANAGER_CHARS} characters"
+            f"{path}.managedBy",
+            spec.managed_by,
+            f"must be a domain-prefixed name such as example.com/name, of at most {_MANAGER_CHARS} characters",
         )
     _check_indexed(errors, spec, path)
     check_template(errors, spec.template, f"{path}.template")
@@ -148,17 +154,17 @@ def _check_indexed(errors: FieldErrors, spec: JobSpec, path: str) -> None:
     if spec.completions is None:
         errors.required(f"{path}.completions", "when completionMode is Indexed")
         return
-    most_parallel = MOST_PARALLEL_INDEXES
+    max_parallelism = MOST_PARALLEL_INDEXES
     if per_index and spec.completions > _MANY_INDEXES:
-        most_parallel = _MOST_FAILED_INDEXES
+        max_parallelism = _MAX_FAILED_INDEXES
         if spec.max_failed_indexes is None:
             errors.required(f"{path}.maxFailedIndexes", f"when completions are more than {_MANY_INDEXES}")
-        elif spec.max_failed_indexes > _MOST_FAILED_INDEXES:
-            _refuse_above(errors, f"{path}.maxFailedIndexes", spec.max_failed_indexes, _MOST_FAILED_INDEXES)
-    if (spec.parallelism or 0) > most_parallel:
-        _refuse_above(errors, f"{path}.parallelism", spec.parallelism or 0, most_parallel)
+        elif spec.max_failed_indexes > _MAX_FAILED_INDEXES:
+            _report_above_max(errors, f"{path}.maxFailedIndexes", spec.max_failed_indexes, _MAX_FAILED_INDEXES)
+    if (spec.parallelism or 0) > max_parallelism:
+        _report_above_max(errors, f"{path}.parallelism", spec.parallelism or 0, max_parallelism)
     if (spec.max_failed_indexes or 0) > spec.completions:
-        _refuse_above(errors, f"{path}.maxFailedIndexes", spec.max_failed_indexes or 0, spec.completions)
+        _report_above_max(errors, f"{path}.maxFailedIndexes", spec.max_failed_indexes or 0, spec.completions)
 
 
 def _check_selected(errors: FieldErrors, job: Job) -> None:
@@ -170,21 +176,23 @@ def _check_selected(errors: FieldErrors, job: Job) -> None:
         elif not selector.matches(labels):
             errors.invalid("spec.template.metadata.labels", labels, "`selector` does not match template `labels`")
         return
-    own = {JOB_NAME_LABEL: job.metadata.name, CONTROLLER_UID_LABEL: job.metadata.uid}
-    own |= {OLD_LABELS[name]: value for name, value in own.items()}
-    for name, value in own.items():
+    generated = {JOB_NAME_LABEL: job.metadata.name, CONTROLLER_UID_LABEL: job.metadata.uid}
+    generated |= {OLD_LABELS[name]: value for name, value in generated.items()}
+    for name, value in generated.items():
         if labels.get(name) != value:
             errors.invalid(
-                f"spec.template.metadata.labels.{name}", labels.get(name), f"must be {value!r}: leave it out"
+                f"spec.template.metadata.labels.{name}",
+                labels.get(name),
+                f"must be {value!r}: omit it to have it generated",
             )
-    if not selector.matches(own):
+    if not selector.matches(generated):
         errors.invalid(
-            "spec.selector", job.spec.selector, "`selector` not auto-generated: leave it out, or set manualSelector"
+            "spec.selector", job.spec.selector, "`selector` not auto-generated: omit it, or set manualSelector"
         )
 
 
 def _with_placement_of(old: PodTemplateSpec, new: PodTemplateSpec) -> PodTemplateSpec:
-    """Return ``old`` with everything that may change before the first pod taken from ``new``."""
+    """Return ``old`` with the fields that are mutable before the Job starts taken from ``new``."""
     metadata = msgspec.structs.replace(old.metadata, labels=new.metadata.labels, annotations=new.metadata.annotations)
     spec = msgspec.structs.replace(
         old.spec,
@@ -203,13 +211,13 @@ def _check_parsed(errors: FieldErrors, path: str, text: str, parse: Callable[[st
         errors.invalid(path, text, str(error))
 
 
-def _refuse_above(errors: FieldErrors, path: str, value: int, most: int) -> None:
-    errors.invalid(path, value, f"must be less than or equal to {most}")
+def _report_above_max(errors: FieldErrors, path: str, value: int, maximum: int) -> None:
+    errors.invalid(path, value, f"must be less than or equal to {maximum}")
 
 
-_MOST_RULES = 20
-_MOST_EXIT_CODES = 255
-_MOST_INDEXES_CHARS = 64 * 1024
+_MAX_RULES = 20
+_MAX_EXIT_CODES = 255
+_MAX_INDEXES_CHARS = 64 * 1024
 
 
 def check_failure_policy(errors: FieldErrors, spec: JobSpec, path: str) -> None:
@@ -222,7 +230,7 @@ def check_failure_policy(errors: FieldErrors, spec: JobSpec, path: str) -> None:
             spec.template.spec.restart_policy,
             'only "Never" is supported when podFailurePolicy is specified',
         )
-    _check_number(errors, f"{path}.rules", len(policy.rules), _MOST_RULES)
+    _check_count(errors, f"{path}.rules", len(policy.rules), _MAX_RULES)
     containers = {each.name for each in (*spec.template.spec.containers, *spec.template.spec.init_containers)}
     for index, rule in enumerate(policy.rules):
         item_path = f"{path}.rules[{index}]"
@@ -240,8 +248,8 @@ def check_success_policy(errors: FieldErrors, spec: JobSpec, path: str) -> None:
         errors.invalid(path, policy, "requires completionMode Indexed")
         return
     if not policy.rules:
-        errors.required(f"{path}.rules", "at least one rule")
-    _check_number(errors, f"{path}.rules", len(policy.rules), _MOST_RULES)
+        errors.required(f"{path}.rules", "at least one rule is required")
+    _check_count(errors, f"{path}.rules", len(policy.rules), _MAX_RULES)
     for index, rule in enumerate(policy.rules):
         _check_success_rule(errors, rule, spec.completions or 0, f"{path}.rules[{index}]")
 
@@ -253,7 +261,7 @@ def _check_match(errors: FieldErrors, rule: PodFailurePolicyRule, containers: se
         _check_exit_codes(errors, rule.on_exit_codes, containers, f"{path}.onExitCodes")
     elif not rule.on_pod_conditions:
         errors.invalid(path, rule, "specifying one of onExitCodes and onPodConditions is required")
-    _check_number(errors, f"{path}.onPodConditions", len(rule.on_pod_conditions), _MOST_RULES)
+    _check_count(errors, f"{path}.onPodConditions", len(rule.on_pod_conditions), _MAX_RULES)
     for index, pattern in enumerate(rule.on_pod_conditions):
         item_path = f"{path}.onPodConditions[{index}]"
         if problem := syntax.qualified_name(pattern.type):
@@ -271,9 +279,9 @@ def _check_exit_codes(
         )
     if not exit_codes.values:
         errors.invalid(f"{path}.values", list(exit_codes.values), "at least one value is required")
-    _check_number(errors, f"{path}.values", len(exit_codes.values), _MOST_EXIT_CODES)
+    _check_count(errors, f"{path}.values", len(exit_codes.values), _MAX_EXIT_CODES)
     if list(exit_codes.values) != sorted(set(exit_codes.values)):
-        errors.invalid(f"{path}.values", list(exit_codes.values), "must be ordered, each value once")
+        errors.invalid(f"{path}.values", list(exit_codes.values), "must be in ascending order, without duplicates")
     if exit_codes.operator == "In" and 0 in exit_codes.values:
         errors.invalid(f"{path}.values[{exit_codes.values.index(0)}]", 0, "must not be 0 for the In operator")
 
@@ -281,25 +289,25 @@ def _check_exit_codes(
 def _check_success_rule(errors: FieldErrors, rule: SuccessPolicyRule, completions: int, path: str) -> None:
     if rule.succeeded_count is None and rule.succeeded_indexes is None:
         errors.required(path, "at least one of succeededCount or succeededIndexes must be specified")
-    among = completions
+    index_count = completions
     if rule.succeeded_indexes is not None:
         field_path, text = f"{path}.succeededIndexes", rule.succeeded_indexes
-        if len(text) > _MOST_INDEXES_CHARS:
-            errors.too_long(field_path, _MOST_INDEXES_CHARS)
+        if len(text) > _MAX_INDEXES_CHARS:
+            errors.too_long(field_path, _MAX_INDEXES_CHARS)
             return
         try:
             indexes = Indexes.parse(text)
         except ValueError as error:
             errors.invalid(field_path, text, str(error))
             return
-        among = len(indexes)
-        if not among or indexes != indexes.below(completions):
-            errors.invalid(field_path, text, f"must name indexes below the completions, {completions}")
+        index_count = len(indexes)
+        if not index_count or indexes != indexes.below(completions):
+            errors.invalid(field_path, text, f"must contain only indexes less than completions ({completions})")
     errors.at_least(f"{path}.succeededCount", rule.succeeded_count, 0)
-    if (rule.succeeded_count or 0) > among:
-        errors.invalid(f"{path}.succeededCount", rule.succeeded_count, f"must be less than or equal to {among}")
+    if (rule.succeeded_count or 0) > index_count:
+        errors.invalid(f"{path}.succeededCount", rule.succeeded_count, f"must be less than or equal to {index_count}")
 
 
-def _check_number(errors: FieldErrors, path: str, number: int, most: int) -> None:
-    if number > most:
-        errors.invalid(path, number, f"must have at most {most} items")
+def _check_count(errors: FieldErrors, path: str, number: int, maximum: int) -> None:
+    if number > maximum:
+        errors.invalid(path, number, f"must have at most {maximum} items")

@@ -1,4 +1,4 @@
-"""Fill in and validate ReplicaSets and Deployments, and show them in tables."""
+"""Defaults, validation and table columns for ReplicaSet and Deployment."""
 
 from __future__ import annotations
 
@@ -136,9 +136,9 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_selector_update,
         columns=(
             NAME,
-            Column("Desired", "Pods wanted.", type="integer"),
-            Column("Current", "Pods there are.", type="integer"),
-            Column("Ready", "Pods that are ready.", type="integer"),
+            Column("Desired", "Desired number of pods.", type="integer"),
+            Column("Current", "Current number of pods.", type="integer"),
+            Column("Ready", "Number of ready pods.", type="integer"),
             AGE,
             *TEMPLATE,
         ),
@@ -156,9 +156,9 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_selector_update,
         columns=(
             NAME,
-            Column("Ready", "Pods that are ready, of those wanted."),
-            Column("Up-to-date", "Pods of the newest template.", type="integer"),
-            Column("Available", "Pods that have been ready long enough.", type="integer"),
+            Column("Ready", "Number of ready pods out of the desired number."),
+            Column("Up-to-date", "Number of pods that use the latest template.", type="integer"),
+            Column("Available", "Number of pods that have been ready for minReadySeconds.", type="integer"),
             AGE,
             *TEMPLATE,
         ),

@@ -1,4 +1,4 @@
-"""Define the models of ReplicaSet, Deployment and Scale. Source: the API reference, "Workload Resources"."""
+"""ReplicaSet, Deployment and Scale. Source: the Kubernetes API reference, "Workload Resources"."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from orchestr8.api.pods.pod import PodTemplateSpec
 class ReplicaSetCondition(ApiStruct, frozen=True, kw_only=True):
     """ReplicaSetCondition describes one aspect of the state of a ReplicaSet."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -24,28 +24,26 @@ class ReplicaSetCondition(ApiStruct, frozen=True, kw_only=True):
 class ReplicaSetSpec(ApiStruct, frozen=True, kw_only=True):
     """ReplicaSetSpec describes the desired state of a ReplicaSet."""
 
-    min_ready_seconds: Annotated[Int32 | None, about("For how many seconds a pod must be ready to be available.")] = (
-        None
-    )
-    replicas: Annotated[Int32 | None, about("How many pods are wanted.", zero_matters=True)] = None
-    selector: Annotated[LabelSelector | None, about("Which pods belong to it.")] = None
-    template: Annotated[PodTemplateSpec, about("The pods to make.")] = empty(PodTemplateSpec)
+    min_ready_seconds: Annotated[Int32 | None, about("Seconds that a pod must be ready to count as available.")] = None
+    replicas: Annotated[Int32 | None, about("Desired number of pods.", zero_matters=True)] = None
+    selector: Annotated[LabelSelector | None, about("Selects the pods that it manages.")] = None
+    template: Annotated[PodTemplateSpec, about("Template of the pods to create.")] = empty(PodTemplateSpec)
 
 
 class ReplicaSetStatus(ApiStruct, frozen=True, kw_only=True):
     """ReplicaSetStatus describes the observed state of a ReplicaSet."""
 
-    available_replicas: Annotated[Int32 | None, about("Pods that have been ready for minReadySeconds.")] = None
-    conditions: Annotated[
-        tuple[ReplicaSetCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
-    ] = ()
-    fully_labeled_replicas: Annotated[Int32 | None, about("Pods that have all labels of the template.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
+    available_replicas: Annotated[Int32 | None, about("Number of pods that have been ready for minReadySeconds.")] = (
         None
     )
-    ready_replicas: Annotated[Int32 | None, about("Pods that are ready.")] = None
-    replicas: Annotated[Int32, about("Pods there are.")] = always(0)
-    terminating_replicas: Annotated[Int32 | None, about("Pods that are being ended.", zero_matters=True)] = None
+    conditions: Annotated[
+        tuple[ReplicaSetCondition, ...], about("Current conditions, one per type.", merge_key="type")
+    ] = ()
+    fully_labeled_replicas: Annotated[Int32 | None, about("Number of pods that have all the template's labels.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    ready_replicas: Annotated[Int32 | None, about("Number of ready pods.")] = None
+    replicas: Annotated[Int32, about("Current number of pods.")] = always(0)
+    terminating_replicas: Annotated[Int32 | None, about("Number of terminating pods.", zero_matters=True)] = None
 
 
 class ReplicaSet(Object, frozen=True, kw_only=True):
@@ -53,22 +51,22 @@ class ReplicaSet(Object, frozen=True, kw_only=True):
 
     api_version: str = always("apps/v1")
     kind: str = always("ReplicaSet")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ReplicaSetSpec, about("Desired state.")] = empty(ReplicaSetSpec)
-    status: Annotated[ReplicaSetStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ReplicaSetStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ReplicaSetStatus
     )
 
 
 class RollingUpdateDeployment(ApiStruct, frozen=True, kw_only=True):
-    """RollingUpdateDeployment sets how many pods may be missing or additional during an update."""
+    """RollingUpdateDeployment limits the unavailable and additional pods during a rollout."""
 
     max_surge: Annotated[
         IntOrString | None,
-        about("How many pods more than wanted there may be, as number or percentage; 25% unless set."),
+        about("Number or percentage of pods allowed above the desired count. Defaults to 25%."),
     ] = None
     max_unavailable: Annotated[
-        IntOrString | None, about("How many pods may be missing, as number or percentage; 25% unless set.")
+        IntOrString | None, about("Number or percentage of pods that may be unavailable. Defaults to 25%.")
     ] = None
 
 
@@ -82,10 +80,10 @@ class DeploymentStrategy(ApiStruct, frozen=True, kw_only=True):
 class DeploymentCondition(ApiStruct, frozen=True, kw_only=True):
     """DeploymentCondition describes one aspect of a Deployment's state: Available, Progressing or ReplicaFailure."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    last_update_time: Annotated[Time | None, about("When it was checked last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    last_update_time: Annotated[Time | None, about("Time of the last update.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -93,53 +91,49 @@ class DeploymentCondition(ApiStruct, frozen=True, kw_only=True):
 class DeploymentSpec(ApiStruct, frozen=True, kw_only=True):
     """DeploymentSpec describes the pods that a Deployment keeps running and how it updates them."""
 
-    min_ready_seconds: Annotated[Int32 | None, about("For how many seconds a pod must be ready to be available.")] = (
-        None
-    )
-    paused: Annotated[bool | None, about("Whether changes of the template wait.")] = None
+    min_ready_seconds: Annotated[Int32 | None, about("Seconds that a pod must be ready to count as available.")] = None
+    paused: Annotated[bool | None, about("Whether rollouts of template changes are paused.")] = None
     progress_deadline_seconds: Annotated[
         Int32 | None,
-        about(
-            "After how many seconds without progress the update counts as failed; 600 unless set.", zero_matters=True
-        ),
+        about("Seconds without progress after which a rollout counts as failed. Defaults to 600.", zero_matters=True),
     ] = None
-    replicas: Annotated[Int32 | None, about("How many pods are wanted.", zero_matters=True)] = None
+    replicas: Annotated[Int32 | None, about("Desired number of pods.", zero_matters=True)] = None
     revision_history_limit: Annotated[
-        Int32 | None, about("How many old ReplicaSets are kept for going back; 10 unless set.", zero_matters=True)
+        Int32 | None, about("Number of old ReplicaSets to keep for rollbacks. Defaults to 10.", zero_matters=True)
     ] = None
-    selector: Annotated[LabelSelector | None, about("Which pods belong to it.")] = None
+    selector: Annotated[LabelSelector | None, about("Selects the pods that it manages.")] = None
     strategy: Annotated[DeploymentStrategy | None, about("How pods are replaced.", strategy="retainKeys")] = None
-    template: Annotated[PodTemplateSpec, about("The pods to make.")] = empty(PodTemplateSpec)
+    template: Annotated[PodTemplateSpec, about("Template of the pods to create.")] = empty(PodTemplateSpec)
 
 
 class DeploymentStatus(ApiStruct, frozen=True, kw_only=True):
     """DeploymentStatus describes the observed state of a Deployment."""
 
-    available_replicas: Annotated[Int32 | None, about("Pods that have been ready for minReadySeconds.")] = None
+    available_replicas: Annotated[Int32 | None, about("Number of pods that have been ready for minReadySeconds.")] = (
+        None
+    )
     collision_count: Annotated[
         Int32 | None, about("How often a name for a ReplicaSet was taken already.", zero_matters=True)
     ] = None
     conditions: Annotated[
-        tuple[DeploymentCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
+        tuple[DeploymentCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
-    ready_replicas: Annotated[Int32 | None, about("Pods that are ready.")] = None
-    replicas: Annotated[Int32 | None, about("Pods there are, old and new.", zero_matters=True)] = None
-    terminating_replicas: Annotated[Int32 | None, about("Pods that are being ended.", zero_matters=True)] = None
-    unavailable_replicas: Annotated[Int32 | None, about("Pods that are missing to what is wanted.")] = None
-    updated_replicas: Annotated[Int32 | None, about("Pods of the newest template.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    ready_replicas: Annotated[Int32 | None, about("Number of ready pods.")] = None
+    replicas: Annotated[Int32 | None, about("Total number of pods, old and new.", zero_matters=True)] = None
+    terminating_replicas: Annotated[Int32 | None, about("Number of terminating pods.", zero_matters=True)] = None
+    unavailable_replicas: Annotated[Int32 | None, about("Number of desired pods that are not available.")] = None
+    updated_replicas: Annotated[Int32 | None, about("Number of pods that use the latest template.")] = None
 
 
 class Deployment(Object, frozen=True, kw_only=True):
-    """A Deployment keeps identical pods running and replaces them step by step when their template changes."""
+    """A Deployment keeps identical pods running and replaces them gradually when their template changes."""
 
     api_version: str = always("apps/v1")
     kind: str = always("Deployment")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[DeploymentSpec, about("Desired state.")] = empty(DeploymentSpec)
-    status: Annotated[DeploymentStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[DeploymentStatus, about("Observed state. Set by the system, not by users.")] = empty(
         DeploymentStatus
     )
 
@@ -147,24 +141,24 @@ class Deployment(Object, frozen=True, kw_only=True):
 class ScaleSpec(ApiStruct, frozen=True, kw_only=True):
     """ScaleSpec holds the desired number of pods of a workload."""
 
-    replicas: Annotated[Int32 | None, about("How many pods are wanted.", zero_matters=True)] = None
+    replicas: Annotated[Int32 | None, about("Desired number of pods.", zero_matters=True)] = None
 
 
 class ScaleStatus(ApiStruct, frozen=True, kw_only=True):
     """ScaleStatus holds the current number of pods of a workload."""
 
-    replicas: Annotated[Int32, about("Pods there are.")] = always(0)
-    selector: Annotated[str | None, about("Label selector of the pods, as text.")] = None
+    replicas: Annotated[Int32, about("Current number of pods.")] = always(0)
+    selector: Annotated[str | None, about("Label selector of the pods, in string form.")] = None
 
 
 class Scale(Object, frozen=True, kw_only=True):
-    """A Scale is the number of pods of a workload, for clients that change nothing else."""
+    """A Scale exposes a workload's replica count to clients that change nothing else."""
 
     api_version: str = always("autoscaling/v1")
     kind: str = always("Scale")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ScaleSpec, about("Desired state.")] = empty(ScaleSpec)
-    status: Annotated[ScaleStatus, about("Observed state; set by the system, not by users.")] = empty(ScaleStatus)
+    status: Annotated[ScaleStatus, about("Observed state. Set by the system, not by users.")] = empty(ScaleStatus)
 
 
 def new_scale(meta: ObjectMeta, *, desired: int, current: int, selector: str | None) -> Scale:

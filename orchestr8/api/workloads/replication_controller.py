@@ -1,4 +1,4 @@
-"""Define ReplicationController and PodTemplate, which are of the core group. Source: the API reference."""
+"""ReplicationController and PodTemplate, from the core group. Source: the Kubernetes API reference."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from orchestr8.api.workloads.template_rules import check_selected_template
 class ReplicationControllerCondition(ApiStruct, frozen=True, kw_only=True):
     """ReplicationControllerCondition describes one aspect of the state of a ReplicationController."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -30,50 +30,48 @@ class ReplicationControllerCondition(ApiStruct, frozen=True, kw_only=True):
 class ReplicationControllerSpec(ApiStruct, frozen=True, kw_only=True):
     """ReplicationControllerSpec describes the desired state of a ReplicationController."""
 
-    min_ready_seconds: Annotated[Int32 | None, about("For how many seconds a pod must be ready to be available.")] = (
-        None
-    )
-    replicas: Annotated[Int32 | None, about("How many pods are wanted.", zero_matters=True)] = None
+    min_ready_seconds: Annotated[Int32 | None, about("Seconds that a pod must be ready to count as available.")] = None
+    replicas: Annotated[Int32 | None, about("Desired number of pods.", zero_matters=True)] = None
     selector: Annotated[
-        dict[str, str], about("Labels of the pods that belong to it; the template's unless set.", atomic=True)
+        dict[str, str], about("Labels of the pods that it manages. Defaults to the template's labels.", atomic=True)
     ] = {}
-    template: Annotated[PodTemplateSpec, about("The pods to make.")] = empty(PodTemplateSpec)
+    template: Annotated[PodTemplateSpec, about("Template of the pods to create.")] = empty(PodTemplateSpec)
 
 
 class ReplicationControllerStatus(ApiStruct, frozen=True, kw_only=True):
     """ReplicationControllerStatus describes the observed state of a ReplicationController."""
 
-    available_replicas: Annotated[Int32 | None, about("Pods that have been ready for minReadySeconds.")] = None
-    conditions: Annotated[
-        tuple[ReplicationControllerCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
-    ] = ()
-    fully_labeled_replicas: Annotated[Int32 | None, about("Pods that have all labels of the template.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
+    available_replicas: Annotated[Int32 | None, about("Number of pods that have been ready for minReadySeconds.")] = (
         None
     )
-    ready_replicas: Annotated[Int32 | None, about("Pods that are ready.")] = None
-    replicas: Annotated[Int32, about("Pods there are.")] = always(0)
+    conditions: Annotated[
+        tuple[ReplicationControllerCondition, ...], about("Current conditions, one per type.", merge_key="type")
+    ] = ()
+    fully_labeled_replicas: Annotated[Int32 | None, about("Number of pods that have all the template's labels.")] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    ready_replicas: Annotated[Int32 | None, about("Number of ready pods.")] = None
+    replicas: Annotated[Int32, about("Current number of pods.")] = always(0)
 
 
 class ReplicationController(Object, frozen=True, kw_only=True):
-    """A ReplicationController keeps a number of identical pods running. It is the older form of a ReplicaSet."""
+    """A ReplicationController keeps a number of identical pods running. It is the predecessor of ReplicaSet."""
 
     api_version: str = always("v1")
     kind: str = always("ReplicationController")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[ReplicationControllerSpec, about("Desired state.")] = empty(ReplicationControllerSpec)
-    status: Annotated[ReplicationControllerStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[ReplicationControllerStatus, about("Observed state. Set by the system, not by users.")] = empty(
         ReplicationControllerStatus
     )
 
 
 class PodTemplate(Object, frozen=True, kw_only=True):
-    """A PodTemplate is a stored template of pods, for programs that create pods from it."""
+    """A PodTemplate is a stored pod template from which other programs create pods."""
 
     api_version: str = always("v1")
     kind: str = always("PodTemplate")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    template: Annotated[PodTemplateSpec, about("The pods that are meant.")] = empty(PodTemplateSpec)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    template: Annotated[PodTemplateSpec, about("Template of the pods to create.")] = empty(PodTemplateSpec)
 
 
 def default_replication_controller(controller: ReplicationController) -> ReplicationController:
@@ -131,9 +129,9 @@ KINDS: tuple[Kind, ...] = (
         validate=check_replication_controller,
         columns=(
             NAME,
-            Column("Desired", "Pods wanted.", type="integer"),
-            Column("Current", "Pods there are.", type="integer"),
-            Column("Ready", "Pods that are ready.", type="integer"),
+            Column("Desired", "Desired number of pods.", type="integer"),
+            Column("Current", "Current number of pods.", type="integer"),
+            Column("Ready", "Number of ready pods.", type="integer"),
             AGE,
             *TEMPLATE,
         ),
@@ -148,7 +146,7 @@ KINDS: tuple[Kind, ...] = (
             NAME,
             Column("Containers", "Names of the containers in the template."),
             Column("Images", "Images of the containers in the template."),
-            Column("Pod Labels", "Labels of the pods that are meant."),
+            Column("Pod Labels", "Labels of the pods in the template."),
         ),
         row=_pod_template_row,
     ),

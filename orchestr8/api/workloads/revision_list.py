@@ -1,7 +1,7 @@
-"""Read the revisions of a workload, and make the patch that goes back to one, as ``kubectl rollout undo`` does. Pure.
+"""List a workload's revisions and build the patch that rolls back to one, as ``kubectl rollout undo`` does. Pure.
 
-The revisions of a Deployment are its ReplicaSets, those of a StatefulSet and a DaemonSet their ControllerRevisions.
-Everything is plain JSON, because the command line reads it too and does not load the kinds.
+A Deployment's revisions are its ReplicaSets. StatefulSets and DaemonSets use ControllerRevisions. This module works on
+plain JSON, because the CLI uses it too and does not import the models.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _NUMBER_DIGITS = 19
 
 @dataclass(frozen=True)
 class Revision:
-    """Hold one revision of a workload. ``is_current`` marks the one that it asks for now."""
+    """One revision of a workload. ``is_current`` marks the revision that the workload currently specifies."""
 
     number: int
     template: Document
@@ -44,13 +44,13 @@ def is_owned_by(document: Document, uid: str) -> bool:
 
 
 def revisions_among(workload: Document, candidates: Iterable[Document]) -> dict[int, Revision]:
-    """Return the workload's own revisions by their numbers. ``candidates`` are of ``revisions_resource``."""
+    """Return the workload's revisions by number. ``candidates`` are objects of ``revisions_resource``."""
     owned = [each for each in candidates if is_owned_by(each, workload["metadata"]["uid"])]
     if workload["kind"] == "Deployment":
-        revisions = [_of_replica_set(workload, each) for each in owned]
+        revisions = [_from_replica_set(workload, each) for each in owned]
     else:
         newest = max((int(each["revision"]) for each in owned), default=0)
-        revisions = [_of_controller_revision(each, newest) for each in owned]
+        revisions = [_from_controller_revision(each, newest) for each in owned]
     return {revision.number: revision for revision in revisions if revision is not None}
 
 
@@ -58,14 +58,15 @@ def revision_by_number(name: str, revisions: dict[int, Revision], number: int) -
     """Return one revision of the workload ``name``. Raises NotFound."""
     if number not in revisions:
         available = ", ".join(map(str, sorted(revisions))) or "none"
-        raise NotFound(f"{name} has no revision {number}; there are: {available}")
+        raise NotFound(f"{name} has no revision {number}; available revisions: {available}")
     return revisions[number]
 
 
 def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:
-    """Return the kind of patch, ``json`` or ``strategic``, and the patch.
+    """Return the patch type (``json`` or ``strategic``) and the patch.
 
-    A Deployment gets the revision's annotations back too, or the cause of the bad change would describe the good one.
+    A Deployment also gets the revision's annotations back. Otherwise the change cause of the bad revision would
+    describe the restored revision.
     """
     if workload["kind"] != "Deployment":
         return "strategic", {"spec": {"template": {**revision.template, "$patch": "replace"}}}
@@ -79,8 +80,8 @@ def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:
     ]
 
 
-def _of_replica_set(deployment: Document, replica_set: Document) -> Revision | None:
-    """Return the revision of a ReplicaSet, whose template loses the label that tells its pods from others."""
+def _from_replica_set(deployment: Document, replica_set: Document) -> Revision | None:
+    """Return a ReplicaSet's revision, with the pod-template-hash label removed from its template."""
     number = _annotations(replica_set["metadata"]).get(DEPLOYMENT_REVISION, "")
     if not number.isdecimal() or len(number) > _NUMBER_DIGITS:
         return None
@@ -93,10 +94,10 @@ def _of_replica_set(deployment: Document, replica_set: Document) -> Revision | N
     return Revision(int(number), {**template, "metadata": metadata}, replica_set["metadata"], is_current)
 
 
-def _of_controller_revision(revision: Document, newest: int) -> Revision | None:
-    """Return the revision of a ControllerRevision. One that is used again has got the newest number.
+def _from_controller_revision(revision: Document, newest: int) -> Revision | None:
+    """Return a ControllerRevision's revision. A reused revision is renumbered, so the highest number is current.
 
-    Nothing validates its data, so it may hold no template.
+    Its data is not validated and may not contain a template.
     """
     match revision.get("data"):
         case {"spec": {"template": {"spec": {"containers": [*containers]}} as stored}} if all(

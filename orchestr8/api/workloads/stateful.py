@@ -1,4 +1,4 @@
-"""Define StatefulSet and ControllerRevision. Source: the Kubernetes API reference, "Workload Resources"."""
+"""StatefulSet and ControllerRevision. Source: the Kubernetes API reference, "Workload Resources"."""
 
 from __future__ import annotations
 
@@ -24,24 +24,26 @@ from orchestr8.api.workloads.template_rules import check_amount, check_selected_
 class StatefulSetOrdinals(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetOrdinals describes how the pods of a StatefulSet are numbered."""
 
-    start: Annotated[Int32, about("Number of the first pod; 0 unless set.")] = always(0)
+    start: Annotated[Int32, about("Ordinal of the first pod. Defaults to 0.")] = always(0)
 
 
 class StatefulSetPersistentVolumeClaimRetentionPolicy(ApiStruct, frozen=True, kw_only=True):
-    """StatefulSetPersistentVolumeClaimRetentionPolicy says when claims made from volumeClaimTemplates are deleted."""
+    """StatefulSetPersistentVolumeClaimRetentionPolicy controls when claims from volumeClaimTemplates are deleted."""
 
-    when_deleted: Annotated[str | None, about("Retain or Delete, when the StatefulSet is deleted.")] = None
-    when_scaled: Annotated[str | None, about("Retain or Delete, when the pod is scaled away.")] = None
+    when_deleted: Annotated[
+        str | None, about("What happens to claims when the StatefulSet is deleted: Retain or Delete.")
+    ] = None
+    when_scaled: Annotated[str | None, about("What happens to a pod's claims on scale-down: Retain or Delete.")] = None
 
 
 class RollingUpdateStatefulSetStrategy(ApiStruct, frozen=True, kw_only=True):
-    """RollingUpdateStatefulSetStrategy says which pods are updated and how many at once."""
+    """RollingUpdateStatefulSetStrategy controls which pods are updated, and how many at a time."""
 
     max_unavailable: Annotated[
-        IntOrString | None, about("How many pods may be missing, as number or percentage; 1 unless set.")
+        IntOrString | None, about("Number or percentage of pods that may be unavailable. Defaults to 1.")
     ] = None
     partition: Annotated[
-        Int32 | None, about("Only pods with this number and above get the new template.", zero_matters=True)
+        Int32 | None, about("Only pods with this ordinal or higher are updated.", zero_matters=True)
     ] = None
 
 
@@ -49,15 +51,15 @@ class StatefulSetUpdateStrategy(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetUpdateStrategy describes how pods are replaced when the template changes."""
 
     rolling_update: Annotated[RollingUpdateStatefulSetStrategy | None, about("Settings of a rolling update.")] = None
-    type: Annotated[str | None, about("RollingUpdate, or OnDelete: only pods that somebody deletes.")] = None
+    type: Annotated[str | None, about("RollingUpdate, or OnDelete to replace pods only when they are deleted.")] = None
 
 
 class StatefulSetCondition(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetCondition describes one aspect of the state of a StatefulSet."""
 
-    last_transition_time: Annotated[Time | None, about("When it changed last.")] = None
-    message: Annotated[str | None, about("Explanation for people.")] = None
-    reason: Annotated[str | None, about("Explanation in one word, for programs.")] = None
+    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
+    message: Annotated[str | None, about("Human-readable explanation.")] = None
+    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
 
@@ -65,71 +67,69 @@ class StatefulSetCondition(ApiStruct, frozen=True, kw_only=True):
 class StatefulSetSpec(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetSpec describes the numbered pods of a StatefulSet, their claims and how they are updated."""
 
-    min_ready_seconds: Annotated[Int32 | None, about("For how many seconds a pod must be ready to be available.")] = (
-        None
-    )
+    min_ready_seconds: Annotated[Int32 | None, about("Seconds that a pod must be ready to count as available.")] = None
     ordinals: Annotated[StatefulSetOrdinals | None, about("How pods are numbered.")] = None
     persistent_volume_claim_retention_policy: Annotated[
-        StatefulSetPersistentVolumeClaimRetentionPolicy | None, about("What happens to claims that are not used.")
+        StatefulSetPersistentVolumeClaimRetentionPolicy | None, about("What happens to claims that are no longer used.")
     ] = None
     pod_management_policy: Annotated[
-        str | None, about("OrderedReady: one pod after the other; Parallel: all at once.")
+        str | None, about("OrderedReady to manage pods one at a time, or Parallel for all at once.")
     ] = None
-    replicas: Annotated[Int32 | None, about("How many pods are wanted.", zero_matters=True)] = None
+    replicas: Annotated[Int32 | None, about("Desired number of pods.", zero_matters=True)] = None
     revision_history_limit: Annotated[
-        Int32 | None, about("How many old templates are kept for going back; 10 unless set.", zero_matters=True)
+        Int32 | None, about("Number of old revisions to keep for rollbacks. Defaults to 10.", zero_matters=True)
     ] = None
-    selector: Annotated[LabelSelector | None, about("Which pods belong to it.")] = None
-    service_name: Annotated[str, about("Headless Service that gives the pods their names.")] = always("")
-    template: Annotated[PodTemplateSpec, about("The pods to make.")] = empty(PodTemplateSpec)
+    selector: Annotated[LabelSelector | None, about("Selects the pods that it manages.")] = None
+    service_name: Annotated[str, about("Headless Service that provides the pods' DNS names.")] = always("")
+    template: Annotated[PodTemplateSpec, about("Template of the pods to create.")] = empty(PodTemplateSpec)
     update_strategy: Annotated[
         StatefulSetUpdateStrategy | None, about("How pods are replaced when the template changes.")
     ] = None
     volume_claim_templates: Annotated[
-        tuple[PersistentVolumeClaim, ...], about("Claims of which each pod gets one, by the name of a volume.")
+        tuple[PersistentVolumeClaim, ...], about("Claims to create for each pod. Containers mount them by name.")
     ] = ()
 
 
 class StatefulSetStatus(ApiStruct, frozen=True, kw_only=True):
     """StatefulSetStatus describes the observed state of a StatefulSet."""
 
-    available_replicas: Annotated[Int32, about("Pods that have been ready for minReadySeconds.")] = always(0)
+    available_replicas: Annotated[Int32, about("Number of pods that have been ready for minReadySeconds.")] = always(0)
     collision_count: Annotated[
-        Int32 | None, about("How often a name for a revision was taken already.", zero_matters=True)
+        Int32 | None, about("Number of name collisions when creating revisions.", zero_matters=True)
     ] = None
     conditions: Annotated[
-        tuple[StatefulSetCondition, ...], about("Aspects of the state, one per type.", merge_key="type")
+        tuple[StatefulSetCondition, ...], about("Current conditions, one per type.", merge_key="type")
     ] = ()
-    current_replicas: Annotated[Int32 | None, about("Pods of the revision that is being left.")] = None
-    current_revision: Annotated[str | None, about("Revision that is being left; the newest when all have it.")] = None
-    observed_generation: Annotated[Int64 | None, about("The generation of the spec that this was computed from.")] = (
-        None
-    )
-    ready_replicas: Annotated[Int32 | None, about("Pods that are ready.")] = None
-    replicas: Annotated[Int32, about("Pods there are.")] = always(0)
-    update_revision: Annotated[str | None, about("Revision of the newest template.")] = None
-    updated_replicas: Annotated[Int32 | None, about("Pods of the newest template.")] = None
+    current_replicas: Annotated[Int32 | None, about("Number of pods that use currentRevision.")] = None
+    current_revision: Annotated[
+        str | None, about("Revision being replaced. Equals updateRevision after a rollout.")
+    ] = None
+    observed_generation: Annotated[Int64 | None, about("Generation of the spec that this status is based on.")] = None
+    ready_replicas: Annotated[Int32 | None, about("Number of ready pods.")] = None
+    replicas: Annotated[Int32, about("Current number of pods.")] = always(0)
+    update_revision: Annotated[str | None, about("Revision of the latest template.")] = None
+    updated_replicas: Annotated[Int32 | None, about("Number of pods that use the latest template.")] = None
 
 
 class StatefulSet(Object, frozen=True, kw_only=True):
-    """A StatefulSet keeps numbered pods running, each with its own name and claims, and changes them in order."""
+    """A StatefulSet runs numbered pods with stable names and their own claims, and updates them in order."""
 
     api_version: str = always("apps/v1")
     kind: str = always("StatefulSet")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     spec: Annotated[StatefulSetSpec, about("Desired state.")] = empty(StatefulSetSpec)
-    status: Annotated[StatefulSetStatus, about("Observed state; set by the system, not by users.")] = empty(
+    status: Annotated[StatefulSetStatus, about("Observed state. Set by the system, not by users.")] = empty(
         StatefulSetStatus
     )
 
 
 class ControllerRevision(Object, frozen=True, kw_only=True):
-    """A ControllerRevision stores an earlier template of a workload for a rollback. Only its number ever changes."""
+    """A ControllerRevision stores a version of a workload's template for rollbacks. Its data is immutable."""
 
     api_version: str = always("apps/v1")
     kind: str = always("ControllerRevision")
-    metadata: Annotated[ObjectMeta, about("Name, labels, owners and what the server records.")] = empty(ObjectMeta)
-    data: Annotated[dict[str, Any], about("A patch that puts the template back.")] = {}
+    metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
+    data: Annotated[dict[str, Any], about("Patch that restores the template.")] = {}
     revision: Annotated[Int64, about("Number of the revision; the highest is the newest.")] = always(0)
 
 
@@ -171,7 +171,7 @@ def default_claim_templates(spec: StatefulSetSpec) -> tuple[PersistentVolumeClai
     )
 
 
-_CHANGEABLE = (
+_MUTABLE_FIELDS = (
     "min_ready_seconds",
     "ordinals",
     "persistent_volume_claim_retention_policy",
@@ -200,7 +200,7 @@ def check_stateful_set(errors: FieldErrors, stateful_set: StatefulSet) -> None:
     for index, claim in enumerate(spec.volume_claim_templates):
         path = f"spec.volumeClaimTemplates[{index}]"
         if not claim.metadata.name:
-            errors.required(f"{path}.metadata.name", "the volume that the claim is for")
+            errors.required(f"{path}.metadata.name", "the name of the volume that the claim provides")
         elif problem := syntax.label(claim.metadata.name):
             errors.invalid(f"{path}.metadata.name", claim.metadata.name, problem)
         names.add(claim.metadata.name)
@@ -209,12 +209,13 @@ def check_stateful_set(errors: FieldErrors, stateful_set: StatefulSet) -> None:
 
 
 def check_stateful_set_update(errors: FieldErrors, old: StatefulSet, new: StatefulSet) -> None:
-    fixed = msgspec.structs.replace(new.spec, **{name: getattr(old.spec, name) for name in _CHANGEABLE})
+    fixed = msgspec.structs.replace(new.spec, **{name: getattr(old.spec, name) for name in _MUTABLE_FIELDS})
     if fixed != old.spec:
         errors.forbidden(
             "spec",
-            "of a StatefulSet only replicas, ordinals, template, updateStrategy, revisionHistoryLimit,"
-            " persistentVolumeClaimRetentionPolicy and minReadySeconds may change; make a new one for the rest",
+            "only replicas, ordinals, template, updateStrategy, revisionHistoryLimit, "
+            "persistentVolumeClaimRetentionPolicy and minReadySeconds may change; re-create the StatefulSet to "
+            "change other fields",
         )
 
 
@@ -276,7 +277,7 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_stateful_set_update,
         columns=(
             NAME,
-            Column("Ready", "Pods that are ready, of those wanted."),
+            Column("Ready", "Number of ready pods out of the desired number."),
             AGE,
             *TEMPLATE[:2],
         ),
@@ -288,7 +289,7 @@ KINDS: tuple[Kind, ...] = (
         validate_update=check_controller_revision_update,
         columns=(
             NAME,
-            Column("Controller", "Whose template it is."),
+            Column("Controller", "Workload that the revision belongs to."),
             Column("Revision", "Number of the revision.", type="integer"),
             AGE,
         ),

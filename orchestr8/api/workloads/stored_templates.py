@@ -1,7 +1,7 @@
-"""Keep a workload's templates as they are stored when an update differs from them only in defaults.
+"""Keep a workload's stored templates when an update differs from them only in defaults.
 
-Versions differ in the defaults that they write into a template, and any change of a template replaces the pods. So
-without this, the first update after an upgrade would roll out a workload that nobody has changed.
+Releases differ in the defaults that they write into a template, and any template change replaces the pods. Without this
+module, the first update after an upgrade would roll out a workload whose template the user has not changed.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from orchestr8.api.workloads.stateful import StatefulSet, default_claim_template
 
 
 def keep_stored_templates(old: Any, new: Any) -> Any:
-    """Return ``new``, which has its defaults, with those templates of ``old`` that say the same."""
-    if isinstance(new, Pod):  # its own requests cannot change, and an earlier version filled in fewer
+    """Return the defaulted object ``new`` with the templates of ``old`` wherever they are equivalent."""
+    if isinstance(new, Pod):  # pod-level requests are immutable, and an earlier version defaulted fewer
         is_same = new.spec.resources is not None and new.spec.resources == default_pod(old).spec.resources
         return change(new, spec=change(new.spec, resources=old.spec.resources)) if is_same else new
     if isinstance(new, PodTemplate):
@@ -37,6 +37,6 @@ def keep_stored_templates(old: Any, new: Any) -> Any:
 def _keep_template(old: Any, new: Any) -> Any:
     if new.template == old.template:
         return new
-    # Earlier versions gave templates the defaults that only pods get.
-    as_earlier = change(new.template, spec=with_pod_only_defaults(new.template.spec))
-    return change(new, template=old.template) if default_template(old.template) == as_earlier else new
+    # Earlier versions also applied the pod-only defaults to templates.
+    legacy_template = change(new.template, spec=with_pod_only_defaults(new.template.spec))
+    return change(new, template=old.template) if default_template(old.template) == legacy_template else new

@@ -1,4 +1,4 @@
-"""Validate what all workloads have in common: a template, the selector of its pods, and amounts of pods."""
+"""Validation shared by all workloads: the pod template, its selector, and pod counts or percentages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orchestr8.api.selectors import from_object
 
 
 def check_selector_update(errors: FieldErrors, old: Any, new: Any) -> None:
-    """Check that a workload's selector stays."""
+    """Check that a workload's selector is unchanged."""
     if old.spec.selector != new.spec.selector:
         errors.invalid("spec.selector", new.spec.selector, "field is immutable")
 
@@ -27,7 +27,7 @@ def check_selected_template(
 ) -> None:
     """Check a template and the selector of its pods.
 
-    ``claimed`` has the names of volumes that each pod gets besides those of the template.
+    ``claimed`` holds the names of the volumes that each pod gets in addition to those in the template.
     """
     causes_before = len(errors.causes)
     if selector is None:
@@ -36,15 +36,15 @@ def check_selected_template(
         errors.invalid("spec.selector", selector, "empty selector is invalid: it would select every pod")
     else:
         check_selector(errors, selector, "spec.selector")
-        # A broken selector has been named already; it matches nothing.
+        # An invalid selector has already been reported, and matches nothing.
         if len(errors.causes) == causes_before and not from_object(selector).matches(template.metadata.labels):
             errors.invalid(
                 "spec.template.metadata.labels",
                 template.metadata.labels,
                 "`selector` does not match template `labels`",
             )
-    there = {volume.name for volume in template.spec.volumes}
-    added = tuple(Volume(name=name, empty_dir=EmptyDirVolumeSource()) for name in claimed if name not in there)
+    existing = {volume.name for volume in template.spec.volumes}
+    added = tuple(Volume(name=name, empty_dir=EmptyDirVolumeSource()) for name in claimed if name not in existing)
     spec = msgspec.structs.replace(template.spec, volumes=(*template.spec.volumes, *added))
     check_template(errors, msgspec.structs.replace(template, spec=spec), "spec.template")
     if template.spec.restart_policy not in (None, "Always"):

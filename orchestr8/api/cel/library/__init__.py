@@ -1,10 +1,10 @@
-"""Collect the operators and functions of expressions: the language's own, and those that Kubernetes adds.
+"""The table of CEL operators and functions, including those that Kubernetes adds.
 
-Each module has a table ``FUNCTIONS`` from a signature to its implementation. A signature is written as in Kubernetes'
-reference, ``<string>.split(string, int) list`` for a method and ``size(list) int`` for a function; ``int|uint`` is
-either type, and ``dyn`` any. An implementation raises ValueError when the call has no value. Reading its texts and
-lists once is paid for; it charges what it does beyond that.
-Source: the CEL language definition; Kubernetes, "Common Expression Language in Kubernetes".
+Each module has a ``FUNCTIONS`` table that maps signatures to implementations. Signatures are written as in Kubernetes'
+reference: ``<string>.split(string, int) list`` for a method and ``size(list) int`` for a function. ``int|uint`` means
+either type and ``dyn`` means any type. An implementation raises ValueError on failure. The caller charges for one pass
+over the string and list arguments, and the implementation charges for any further work. Sources: the CEL language
+definition; Kubernetes, "Common Expression Language in Kubernetes".
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ _MODULES = (
 )
 _SIGNATURE = re.compile(r"(?:<(?P<receiver>[^>]+)>\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)")
 _SHORT_NAMES = {"timestamp": Timestamp.TYPE, "duration": Duration.TYPE, "optional": Optional.TYPE}
-# These do not go through their arguments, or charge for it themselves.
+# These functions do not traverse their arguments, or charge for it themselves.
 CONSTANT_COST = frozenset(
     {"size", "_[_]", "_[?_]", "_==_", "_!=_", "@in", "dyn", "type", "first", "last", "optional.of"}
 )
 
 
 class Overload(NamedTuple):
-    """Hold one form of a function, with the types that each parameter takes."""
+    """One overload of a function, with the accepted types of each parameter."""
 
     parameters: tuple[frozenset[str], ...]
     result: str
@@ -64,35 +64,36 @@ def _overloads() -> dict[tuple[str, bool], list[Overload]]:
     return overloads
 
 
-OVERLOADS = _overloads()  # by name, and whether it is a method
+OVERLOADS = _overloads()  # keyed by name and whether it is a method
 
 
 def is_nullable(type_name: str) -> bool:
-    """Tell whether null may be written for a value of this type: one that is not built into the language."""
+    """Return whether null is accepted for this type, which is the case for non-primitive types."""
     return "." in type_name or type_name == Optional.TYPE
 
 
 def declared(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
-    """Return the overloads that a call may be written for. With a null for an object, it fails when it is evaluated."""
+    """Return the overloads that a call type-checks against. A null object passes here and fails on evaluation."""
     others = tuple(DYN if each == "null_type" else each for each in types)
     return tuple(
         overload
         for overload in fitting(name, is_method, others)
         if all(
-            one != "null_type" or taken & {one, DYN} or any(map(is_nullable, taken))
-            for one, taken in zip(types, overload.parameters, strict=True)
+            one != "null_type" or accepted & {one, DYN} or any(map(is_nullable, accepted))
+            for one, accepted in zip(types, overload.parameters, strict=True)
         )
     )
 
 
 @lru_cache(4_096)
 def fitting(name: str, is_method: bool, types: tuple[str, ...]) -> tuple[Overload, ...]:
-    """Return the overloads that arguments of these types may mean."""
+    """Return the overloads that match arguments of these types."""
     return tuple(
         overload
         for overload in OVERLOADS[name, is_method]
         if len(overload.parameters) == len(types)
         and all(
-            one == DYN or one in taken or DYN in taken for one, taken in zip(types, overload.parameters, strict=True)
+            one == DYN or one in accepted or DYN in accepted
+            for one, accepted in zip(types, overload.parameters, strict=True)
         )
     )

@@ -1,6 +1,6 @@
-"""Define Kubernetes' authorizer library: ``authorizer.group('').resource('pods').check('create').allowed()``.
+"""Kubernetes' authorizer library: ``authorizer.group('').resource('pods').check('create').allowed()``.
 
-An expression builds a question step by step; whoever evaluates it supplies the function that answers.
+An expression builds an authorization check step by step. The caller supplies the function that decides it.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from orchestr8.api.cel import cost
 from orchestr8.api.cel.library.table import Functions
 from orchestr8.api.cel.values import Opaque
 
-_CHECK_COST = 350_000  # as in Kubernetes: two checks in one expression at most
+_CHECK_COST = 350_000  # as in Kubernetes, this allows at most two checks per expression
 
 
 @dataclass(frozen=True, slots=True)
 class Authorizer(Opaque):
-    """Hold a question about access. ``decide`` returns what allows it, or "" when nothing does.
+    """An authorization check. ``decide`` returns the reason why it is allowed, or "" if it is not.
 
-    ``service_account`` is the namespace and name of whom it is about; None is the user of the request.
+    ``service_account`` is the namespace and name of the subject, or None for the user who made the request.
     """
 
     TYPE = "kubernetes.authorization.Authorizer"
@@ -36,26 +36,26 @@ class Authorizer(Opaque):
 
 
 class PathCheck(Authorizer):
-    """Hold a question about a path that is no resource."""
+    """A check of a non-resource path."""
 
     TYPE = "kubernetes.authorization.PathCheck"
 
 
 class GroupCheck(Authorizer):
-    """Hold a question that lacks its resource."""
+    """A check that has an API group but no resource yet."""
 
     TYPE = "kubernetes.authorization.GroupCheck"
 
 
 class ResourceCheck(Authorizer):
-    """Hold a question about a resource."""
+    """A check of a resource."""
 
     TYPE = "kubernetes.authorization.ResourceCheck"
 
 
 @dataclass(frozen=True, slots=True)
 class Decision(Opaque):
-    """Hold what allows a request, or ""."""
+    """The result of a check. ``reason`` is empty if the request is not allowed."""
 
     TYPE = "kubernetes.authorization.Decision"
     reason: str
@@ -64,29 +64,29 @@ class Decision(Opaque):
 Q = TypeVar("Q", bound=Authorizer)
 
 
-def _next_step(cls: type[Q], question: Authorizer, **fields: Any) -> Q:
+def _next_step(cls: type[Q], request: Authorizer, **fields: Any) -> Q:
     if any(not fields.get(name, "-").strip() for name in ("path", "resource")):
         raise ValueError("path and resource must not be empty")
-    return cls(question.decide, question.service_account, **{"group": question.group, **fields})
+    return cls(request.decide, request.service_account, **{"group": request.group, **fields})
 
 
-def _check(question: Authorizer, verb: str) -> Decision:
+def _check(request: Authorizer, verb: str) -> Decision:
     cost.charge(_CHECK_COST)
-    return Decision(question.decide(replace(question, verb=verb)))
+    return Decision(request.decide(replace(request, verb=verb)))
 
 
 _A, _P, _G, _R, _D = (each.TYPE for each in (Authorizer, PathCheck, GroupCheck, ResourceCheck, Decision))
 FUNCTIONS: Functions = {
-    f"<{_A}>.serviceAccount(string, string) {_A}": lambda asked, *account: replace(asked, service_account=account),
-    f"<{_A}>.path(string) {_P}": lambda asked, path: _next_step(PathCheck, asked, path=path),
-    f"<{_A}>.group(string) {_G}": lambda asked, group: _next_step(GroupCheck, asked, group=group),
-    f"<{_G}>.resource(string) {_R}": lambda asked, resource: _next_step(ResourceCheck, asked, resource=resource),
-    f"<{_R}>.subresource(string) {_R}": lambda asked, subresource: replace(asked, subresource=subresource),
-    f"<{_R}>.namespace(string) {_R}": lambda asked, namespace: replace(asked, namespace=namespace),
-    f"<{_R}>.name(string) {_R}": lambda asked, name: replace(asked, name=name),
-    # Roles know no selectors, and deciding by them cannot fail.
-    f"<{_R}>.fieldSelector(string) {_R}": lambda asked, selector: asked,
-    f"<{_R}>.labelSelector(string) {_R}": lambda asked, selector: asked,
+    f"<{_A}>.serviceAccount(string, string) {_A}": lambda check, *account: replace(check, service_account=account),
+    f"<{_A}>.path(string) {_P}": lambda check, path: _next_step(PathCheck, check, path=path),
+    f"<{_A}>.group(string) {_G}": lambda check, group: _next_step(GroupCheck, check, group=group),
+    f"<{_G}>.resource(string) {_R}": lambda check, resource: _next_step(ResourceCheck, check, resource=resource),
+    f"<{_R}>.subresource(string) {_R}": lambda check, subresource: replace(check, subresource=subresource),
+    f"<{_R}>.namespace(string) {_R}": lambda check, namespace: replace(check, namespace=namespace),
+    f"<{_R}>.name(string) {_R}": lambda check, name: replace(check, name=name),
+    # RBAC ignores selectors, and RBAC decisions never produce errors.
+    f"<{_R}>.fieldSelector(string) {_R}": lambda check, selector: check,
+    f"<{_R}>.labelSelector(string) {_R}": lambda check, selector: check,
     f"<{_P}|{_R}>.check(string) {_D}": _check,
     f"<{_D}>.allowed() bool": lambda decision: bool(decision.reason),
     f"<{_D}>.reason() string": lambda decision: decision.reason,

@@ -1,4 +1,4 @@
-"""Convert values to other types. Texts are read and written as Go's strconv does. ``base64.*`` is not Kubernetes'."""
+"""Type conversions. Strings are parsed and formatted as in Go's strconv. ``base64.*`` is not in Kubernetes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _BOOLS = {
 
 
 def double_text(number: float) -> str:
-    """Return the shortest text that is read as this number, as Go's ``%g`` writes it."""
+    """Return the shortest string that round-trips to this number, in Go's ``%g`` format."""
     if not math.isfinite(number):
         return "NaN" if math.isnan(number) else "+Inf" if number > 0 else "-Inf"
     shortest = Decimal(repr(number)).normalize()
@@ -31,35 +31,35 @@ def from_base64(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
 
 
-def _unreadable(type_name: str) -> ValueError:
+def _conversion_error(type_name: str) -> ValueError:
     return ValueError(f"type conversion error from 'string' to '{type_name}'")
 
 
-def _int_of_text(text: str) -> int:
+def _parse_int(text: str) -> int:
     if not _INT.fullmatch(text) or not INT_MIN <= int(text) <= INT_MAX:
-        raise _unreadable("int")
+        raise _conversion_error("int")
     return int(text)
 
 
-def _uint_of_text(text: str) -> Uint:
+def _parse_uint(text: str) -> Uint:
     if not _INT.fullmatch(text) or text[0] in "+-" or int(text) > UINT_MAX:
-        raise _unreadable("uint")
+        raise _conversion_error("uint")
     return Uint(text)
 
 
-def _double_of_text(text: str) -> float:
+def _parse_double(text: str) -> float:
     if not _DOUBLE.fullmatch(text):
-        raise _unreadable("double")
+        raise _conversion_error("double")
     return float(text)
 
 
-def _bool_of_text(text: str) -> bool:
+def _parse_bool(text: str) -> bool:
     if text not in _BOOLS:
-        raise _unreadable("bool")
+        raise _conversion_error("bool")
     return _BOOLS[text]
 
 
-def _text_of_bytes(data: bytes) -> str:
+def _decode_bytes(data: bytes) -> str:
     try:
         return data.decode()
     except UnicodeDecodeError:
@@ -69,20 +69,20 @@ def _text_of_bytes(data: bytes) -> str:
 FUNCTIONS: Functions = {
     "int(int|uint) int": checked_int,
     "int(double) int": lambda number: checked_int(int(number) if INT_MIN < number < INT_MAX else INT_MAX + 1),
-    "int(string) int": _int_of_text,
+    "int(string) int": _parse_int,
     "uint(int|uint) uint": checked_uint,
     "uint(double) uint": lambda number: checked_uint(int(number) if 0 <= number < UINT_MAX else -1),
-    "uint(string) uint": _uint_of_text,
+    "uint(string) uint": _parse_uint,
     "double(int|uint|double) double": float,
-    "double(string) double": _double_of_text,
+    "double(string) double": _parse_double,
     "bool(bool) bool": bool,
-    "bool(string) bool": _bool_of_text,
+    "bool(string) bool": _parse_bool,
     "bytes(bytes) bytes": bytes,
     "bytes(string) bytes": str.encode,
     "string(string|int|uint) string": str,
     "string(bool) string": lambda value: "true" if value else "false",
     "string(double) string": double_text,
-    "string(bytes) string": _text_of_bytes,
+    "string(bytes) string": _decode_bytes,
     "base64.encode(bytes) string": lambda data: base64.b64encode(data).decode(),
     "base64.decode(string) bytes": from_base64,
 }

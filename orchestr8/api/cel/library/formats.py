@@ -1,4 +1,4 @@
-"""Define Kubernetes' format library: ``format.dns1123Label().validate(name)`` gives none, or what is wrong."""
+"""Kubernetes' format library: ``format.dns1123Label().validate(name)`` returns none or a list of errors."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ from orchestr8.api.cel.library.times import parse_timestamp
 from orchestr8.api.cel.values import NONE, Opaque, Optional
 
 _UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
-Check = Callable[[str], str]  # returns what is wrong with a text, or ""
+Check = Callable[[str], str]  # returns an error message, or "" for a valid string
 
 
 @dataclass(frozen=True, slots=True)
 class Format(Opaque):
-    """Name a format."""
+    """A named string format."""
 
     TYPE = "kubernetes.NamedFormat"
     name: str
 
 
 def _as_prefix(check: Check) -> Check:
-    """Return the check of a name's beginning, which may end with a dash. Kubernetes masks two characters for it."""
+    """Adapt a check to name prefixes, which may end with a dash. Like Kubernetes, mask the last two characters."""
     return lambda text: check(f"{text[:-2]}a" if len(text) > 1 and text.endswith("-") else text)
 
 
-def _read_by(read: Callable[[str], Any], problem: str) -> Check:
-    return lambda text: "" if succeeds(read)(text) else problem
+def _parser_check(parse: Callable[[str], Any], problem: str) -> Check:
+    return lambda text: "" if succeeds(parse)(text) else problem
 
 
 _CHECKS: dict[str, Check] = {
@@ -45,11 +45,11 @@ _CHECKS: dict[str, Check] = {
     "dns1035LabelPrefix": _as_prefix(syntax.label_1035),
     "qualifiedName": syntax.qualified_name,
     "labelValue": syntax.label_value,
-    "uri": _read_by(parse_url, "invalid URI for request"),
+    "uri": _parser_check(parse_url, "invalid URI for request"),
     "uuid": lambda text: "" if _UUID.fullmatch(text) else "does not match the UUID format",
-    "byte": _read_by(partial(base64.b64decode, validate=True), "invalid base64"),
-    "date": _read_by(lambda text: parse_timestamp(f"{text}T00:00:00Z"), "invalid date"),
-    "datetime": _read_by(lambda text: parse_timestamp(text.upper()), "invalid datetime"),
+    "byte": _parser_check(partial(base64.b64decode, validate=True), "invalid base64"),
+    "date": _parser_check(lambda text: parse_timestamp(f"{text}T00:00:00Z"), "invalid date"),
+    "datetime": _parser_check(lambda text: parse_timestamp(text.upper()), "invalid datetime"),
 }
 
 

@@ -1,4 +1,4 @@
-"""Define ``'%s has %d'.format([name, count])``. Source: cel-go's extension "Strings", in its version 2."""
+"""String formatting: ``'%s has %d'.format([name, count])``. Source: cel-go's "Strings" extension, version 2."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orchestr8.api.cel.library.times import duration_text, timestamp_text
 from orchestr8.api.cel.values import Duration, Opaque, Timestamp, Type, type_of
 
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
-_RAISED = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹", "+")
+_SUPERSCRIPT = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹", "+")
 
 
 def _format(template: str, arguments: Any) -> str:
@@ -47,8 +47,8 @@ def _formatted(verb: str, precision: int, value: Any) -> str:
             return f"{value:,.{precision}f}"
         case "e", "double":
             mantissa, _, exponent = f"{value:.6e}".partition("e")
-            return f"{mantissa}×10{exponent.translate(_RAISED)}"
-    raise ValueError(f"error during formatting: the clause %{verb} does not take a value of type {type_of(value)}")
+            return f"{mantissa}×10{exponent.translate(_SUPERSCRIPT)}"
+    raise ValueError(f"error during formatting: the clause %{verb} does not accept a value of type {type_of(value)}")
 
 
 def _text(value: Any) -> str:
@@ -74,12 +74,12 @@ def _text(value: Any) -> str:
         case Type():
             return value.name
         case Opaque():
-            raise ValueError(f"error during formatting: the clause %s does not take a value of type {value.TYPE}")
+            raise ValueError(f"error during formatting: the clause %s does not accept a value of type {value.TYPE}")
     return str(value)
 
 
 def _literal(value: Any) -> str:
-    """Return a value as it is written within a list or a map."""
+    """Format a value that is nested in a list or map."""
     text = _text(value)
     match value:
         case str():

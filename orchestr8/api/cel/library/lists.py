@@ -1,4 +1,4 @@
-"""Define the functions of lists and sets. Source: Kubernetes' list library; cel-go's extensions "Lists" and "Sets"."""
+"""List and set functions. Sources: Kubernetes' list library; cel-go's "Lists" and "Sets" extensions."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ from orchestr8.api.cel.values import (
 
 
 def sorted_by(pairs: list[tuple[Any, Any]]) -> list[Any]:
-    """Return the items of (key, item) in the order of their keys."""
+    """Return the items of (key, item) pairs, sorted by key."""
     if len({type_of(key) for key, _ in pairs}) > 1:
         raise ValueError("list elements must have the same type")
     for key, _ in pairs:
-        compare(key, key)  # raises for a type without an order
+        compare(key, key)  # raises if the type is not ordered
         cost.charge(cost.of_value(key))
     return [item for _, item in sorted(pairs, key=itemgetter(0))]
 

@@ -1,4 +1,4 @@
-"""Define Kubernetes' libraries for URLs, IP addresses and networks."""
+"""Kubernetes' libraries for URLs, IP addresses and CIDRs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LINK_MULTICAST = ipaddress.IPv4Network("224.0.0.0/24")
 
 @dataclass(frozen=True, slots=True)
 class Url(Opaque):
-    """Hold the parts of a URL, as Go reads them."""
+    """The parts of a URL, as Go parses them."""
 
     TYPE = "kubernetes.URL"
     scheme: str
@@ -39,7 +39,7 @@ class Url(Opaque):
 
 @dataclass(frozen=True, slots=True)
 class Ip(Opaque):
-    """Hold an IP address."""
+    """An IP address."""
 
     TYPE = "net.IP"
     address: ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -47,7 +47,7 @@ class Ip(Opaque):
 
 @dataclass(frozen=True, slots=True)
 class Cidr(Opaque):
-    """Hold an address and the length of its network's prefix."""
+    """An IP address and a prefix length."""
 
     TYPE = "net.CIDR"
     ip: Ip
@@ -55,11 +55,13 @@ class Cidr(Opaque):
 
 
 def parse_url(text: str) -> Url:
-    """Read an absolute URL or an absolute path. Raises ValueError."""
+    """Parse an absolute URL or an absolute path. Raises ValueError."""
     parts = None if _CONTROL.search(text) else _URL.fullmatch(text)
     host = _HOST.fullmatch(parts["host"] or "") if parts is not None else None
     if parts is None or host is None or _BAD_ESCAPE.search(host[0] + parts["path"]):
-        raise ValueError(f"URL parse error during conversion from string: {text[:100]!r} is no absolute URL or path")
+        raise ValueError(
+            f"URL parse error during conversion from string: {text[:100]!r} is not an absolute URL or path"
+        )
     path = parts["path"] if parts["path"].startswith(("/", "*")) else ""  # mailto:a has no path
     if not _ESCAPED_PATH.fullmatch(path):
         path = quote(unquote_to_bytes(path), safe="$&+,/:;=@")
@@ -86,7 +88,7 @@ def _cidr(text: str) -> Cidr:
     address, _, length = text.partition("/")
     ip = _ip(address)
     if not _PREFIX_LENGTH.fullmatch(length) or int(length) > ip.address.max_prefixlen:
-        raise ValueError(f"{text[:100]!r} is not a network, such as 10.0.0.0/8")
+        raise ValueError(f"{text[:100]!r} is not a valid CIDR, such as 10.0.0.0/8")
     return Cidr(ip, int(length))
 
 

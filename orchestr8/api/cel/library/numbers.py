@@ -1,4 +1,4 @@
-"""Compute with numbers: integers have 64 bits and never wrap around. ``math.*`` is more than Kubernetes has."""
+"""Arithmetic. Integers have 64 bits and overflow is an error. ``math.*`` is not in Kubernetes."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ def _shift(bits: int) -> int:
 
 
 def _integer_functions(name: str, checked: Callable[[int], int], wrapped: Callable[[int], int]) -> Functions:
-    def of_two(compute: Callable[[int, int], int]) -> Callable[[int, int], int]:
+    def checked_binary(compute: Callable[[int, int], int]) -> Callable[[int, int], int]:
         return lambda one, other: checked(compute(one, other))
 
     binary = {"_+_": operator.add, "_-_": operator.sub, "_*_": operator.mul, "_/_": quotient, "_%_": _remainder}
     binary |= {"math.bitAnd": operator.and_, "math.bitOr": operator.or_, "math.bitXor": operator.xor}
     return {
-        **{f"{function}({name}, {name}) {name}": of_two(compute) for function, compute in binary.items()},
+        **{f"{function}({name}, {name}) {name}": checked_binary(compute) for function, compute in binary.items()},
         f"math.abs({name}) {name}": lambda number: checked(abs(number)),
         f"math.sign({name}) {name}": lambda number: checked(compare(number, 0)),
         f"math.bitNot({name}) {name}": lambda number: wrapped(~number),
@@ -51,19 +51,19 @@ def _integer_functions(name: str, checked: Callable[[int], int], wrapped: Callab
     }
 
 
-def _rounding(whole: Callable[[float], float]) -> Callable[[float], float]:
-    return lambda number: float(whole(number)) if math.isfinite(number) else number
+def _rounding(round_to_int: Callable[[float], float]) -> Callable[[float], float]:
+    return lambda number: float(round_to_int(number)) if math.isfinite(number) else number
 
 
 def extreme(name: str, choose: Callable[..., Any]) -> Callable[[Any], Any]:
-    """Return the function ``name`` that gives the ``min`` or ``max`` of a list."""
+    """Build the function ``name``, which returns the ``min`` or ``max`` of a list."""
 
-    def of_list(items: Any) -> Any:
+    def select(items: Any) -> Any:
         if not items:
             raise ValueError(f"{name} called on empty list")
         return choose(items, key=cmp_to_key(compare))
 
-    return of_list
+    return select
 
 
 FUNCTIONS: Functions = {

@@ -1,4 +1,4 @@
-"""Define the operators that do not compute with numbers or times, ``size``, and the functions of optional values."""
+"""Operators other than arithmetic and time operators, ``size``, and the functions for optional values."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _RELATIONS: dict[str, Callable[[Any, Any], bool]] = {
 
 
 def _concatenated(one: Any, other: Any) -> list[Any]:
-    """Add two lists. A set gets only what it lacks; in a list that is a map, an item replaces that of its key."""
+    """Concatenate two lists. A set gains only new items; in a map list, an item replaces the item with its key."""
     if not isinstance(one, UnorderedList):
         return [*one, *other]
     if not one.keys:
@@ -53,14 +53,14 @@ def _value(optional: Optional) -> Any:
     return optional.value
 
 
-def _present(items: Any) -> list[Any]:
+def _unwrap_all(items: Any) -> list[Any]:
     if not all(isinstance(item, Optional) for item in items):
         raise ValueError(NO_OVERLOAD)
     return [item.value for item in items if item.has_value]
 
 
 FUNCTIONS: Functions = {
-    **{f"_{mark}_({name}, {name}) bool": holds for mark, holds in _RELATIONS.items() for name in _ORDERED},
+    **{f"_{symbol}_({name}, {name}) bool": relation for symbol, relation in _RELATIONS.items() for name in _ORDERED},
     "_==_(dyn, dyn) bool": equal,
     "_!=_(dyn, dyn) bool": lambda one, other: not equal(one, other),
     "!_(bool) bool": lambda value: not value,
@@ -79,8 +79,8 @@ FUNCTIONS: Functions = {
     "optional.of(dyn) optional": Optional,
     "optional.none() optional": lambda: NONE,
     "optional.ofNonZeroValue(dyn) optional": lambda value: Optional(value) if value and value != Duration(0) else NONE,
-    "optional.unwrap(list) list": _present,
-    "<list>.unwrapOpt() list": _present,
+    "optional.unwrap(list) list": _unwrap_all,
+    "<list>.unwrapOpt() list": _unwrap_all,
     "<optional>.hasValue() bool": lambda optional: optional.has_value,
     "<optional>.value() dyn": _value,
 }

@@ -1,4 +1,4 @@
-"""Search texts with RE2, whose syntax is Go's and whose time is linear: Python's own patterns can run for ever."""
+"""Regular expressions with RE2, which has Go's syntax and runs in linear time, unlike Python's ``re``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _PATTERN_CHARS_PER_UNIT = 4
 
 @lru_cache(256)
 def compiled(pattern: str) -> Any:
-    """Return a pattern that searches UTF-8. Raises ValueError."""
+    """Compile a pattern for searching UTF-8 bytes. Raises ValueError."""
     try:
         return re2.compile(pattern.encode(), _OPTIONS)
     except re2.error as error:
@@ -36,7 +36,7 @@ def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
         cost.charge(1)
         start, end = match.span()
         is_within_character = start < len(data) and data[start] & 0xC0 == 0x80
-        if end != last_end and not is_within_character:  # an empty match right after another one does not count
+        if end != last_end and not is_within_character:  # skip an empty match directly after another match
             found.append(data[start:end].decode(errors="replace"))
         position, last_end = end if end > start else end + 1, end
     return found

@@ -1,4 +1,4 @@
-"""Define Kubernetes' quantity library: ``quantity('1Gi').isGreaterThan(quantity('500Mi'))``."""
+"""Kubernetes' quantity library: ``quantity('1Gi').isGreaterThan(quantity('500Mi'))``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from orchestr8.api.cel.values import INT_MAX, INT_MIN, Opaque, compare
 
 @dataclass(frozen=True, slots=True, order=True)
 class Quantity(Opaque):
-    """Hold the exact amount of a quantity."""
+    """The exact value of a quantity."""
 
     TYPE = "kubernetes.Quantity"
     amount: Fraction
@@ -39,7 +39,7 @@ FUNCTIONS: Functions = {
     f"<{_Q}>.isInteger() bool": _is_integer,
     f"<{_Q}>.asInteger() int": _as_integer,
     f"<{_Q}>.asApproximateFloat() double": lambda value: float(value.amount),
-    # Kubernetes documents the method and has the function.
+    # Kubernetes documents sign as a method but implements it as a function, so support both.
     f"<{_Q}>.sign() int": lambda value: compare(value.amount.numerator, 0),
     f"sign({_Q}) int": lambda value: compare(value.amount.numerator, 0),
     f"<{_Q}>.add({_Q}|int) {_Q}": lambda one, other: Quantity(one.amount + _amount(other)),

@@ -1,4 +1,4 @@
-"""Define the functions of texts. Positions count code points. Source: cel-go's extension "Strings"."""
+"""String functions. Indexes count code points. Source: cel-go's "Strings" extension."""
 
 from __future__ import annotations
 

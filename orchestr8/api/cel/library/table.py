@@ -1,4 +1,4 @@
-"""Define what the tables of functions share."""
+"""Helpers for building the function tables."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Any
 Functions = dict[str, Callable[..., Any]]  # by signature
 
 
-def succeeds(read: Callable[..., Any]) -> Callable[..., bool]:
-    """Return the function that tells whether ``read`` takes its arguments, as ``isURL`` does for ``url``."""
+def succeeds(parse: Callable[..., Any]) -> Callable[..., bool]:
+    """Return a predicate for whether ``parse`` accepts its arguments, as ``isURL`` is for ``url``."""
 
     def test(*arguments: Any) -> bool:
         try:
-            read(*arguments)
+            parse(*arguments)
         except ValueError:
             return False
         return True
@@ -22,7 +22,7 @@ def succeeds(read: Callable[..., Any]) -> Callable[..., bool]:
 
 
 def comparisons(type_name: str) -> Functions:
-    """Return the methods that compare two values of a type whose class has an order."""
+    """Return the comparison methods for a type whose class is ordered."""
     return {
         f"<{type_name}>.isLessThan({type_name}) bool": lambda one, other: one < other,
         f"<{type_name}>.isGreaterThan({type_name}) bool": lambda one, other: one > other,

@@ -1,4 +1,4 @@
-"""Read, write and compute with timestamps (RFC 3339, the years 1 to 9999) and durations (as Go writes them)."""
+"""Parsing, formatting and arithmetic of timestamps (RFC 3339, years 1 to 9999) and durations (Go syntax)."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ _FIELDS: dict[str, Callable[[dt.datetime], int]] = {
 
 
 def parse_timestamp(text: str) -> Timestamp:
-    unreadable = ValueError(f"type conversion error from 'string' to '{Timestamp.TYPE}'")
+    invalid = ValueError(f"type conversion error from 'string' to '{Timestamp.TYPE}'")
     if (match := _TIMESTAMP.fullmatch(text)) is None:
-        raise unreadable
+        raise invalid
     try:
         time = dt.datetime.fromisoformat(match[1] + match[3])
     except ValueError:
-        raise unreadable from None
+        raise invalid from None
     nanos = (time - _EPOCH) // dt.timedelta(seconds=1) * _SECOND + int((match[2] or "")[:9].ljust(9, "0"))
     return _timestamp(nanos, int((time.utcoffset() or dt.timedelta()).total_seconds()))
 
@@ -93,12 +93,12 @@ def _field(read: Callable[[dt.datetime], int]) -> Callable[..., int]:
     return lambda time, zone="": read(_in_zone(time, _zone(zone)))
 
 
-def _later(time: Timestamp, nanos: int) -> Timestamp:
+def _add_nanos(time: Timestamp, nanos: int) -> Timestamp:
     return _timestamp(time.nanos + nanos, time.offset_seconds)
 
 
-def _no_duration(number: int) -> Duration:
-    """Fail as Kubernetes does, which declares this conversion and cannot carry it out."""
+def _duration_from_int(number: int) -> Duration:
+    """Fail as Kubernetes does, which declares this conversion but does not implement it."""
     raise ValueError(f"type conversion error from 'int' to '{Duration.TYPE}'")
 
 
@@ -107,15 +107,15 @@ FUNCTIONS: Functions = {
     "timestamp(int) timestamp": lambda seconds: _timestamp(seconds * _SECOND),
     "timestamp(timestamp) timestamp": lambda time: time,
     "duration(string) duration": parse_duration,
-    "duration(int) duration": _no_duration,
+    "duration(int) duration": _duration_from_int,
     "duration(duration) duration": lambda duration: duration,
     "string(timestamp) string": timestamp_text,
     "string(duration) string": duration_text,
     "int(timestamp) int": lambda time: time.nanos // _SECOND,
     "int(duration) int": lambda duration: duration.nanos,
-    "_+_(timestamp, duration) timestamp": lambda time, duration: _later(time, duration.nanos),
-    "_+_(duration, timestamp) timestamp": lambda duration, time: _later(time, duration.nanos),
-    "_-_(timestamp, duration) timestamp": lambda time, duration: _later(time, -duration.nanos),
+    "_+_(timestamp, duration) timestamp": lambda time, duration: _add_nanos(time, duration.nanos),
+    "_+_(duration, timestamp) timestamp": lambda duration, time: _add_nanos(time, duration.nanos),
+    "_-_(timestamp, duration) timestamp": lambda time, duration: _add_nanos(time, -duration.nanos),
     "_+_(duration, duration) duration": lambda one, other: Duration(checked_int(one.nanos + other.nanos)),
     "_-_(duration, duration) duration": lambda one, other: Duration(checked_int(one.nanos - other.nanos)),
     "_-_(timestamp, timestamp) duration": lambda one, other: Duration(checked_int(one.nanos - other.nanos)),

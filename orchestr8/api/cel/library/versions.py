@@ -1,4 +1,4 @@
-"""Define Kubernetes' semver library: ``semver('1.2.3').isLessThan(semver('1.10.0'))``. Source: semver.org, 2.0.0."""
+"""Kubernetes' semver library: ``semver('1.2.3').isLessThan(semver('1.10.0'))``. Source: semver.org, 2.0.0."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _LEADING_ZEROS = re.compile(r"^0+(?=[0-9])")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Semver(Opaque):
-    """Hold what decides a version's precedence, in its order. Numbers in ``pre_release`` come before words."""
+    """A version's components in order of precedence. Numeric pre-release identifiers sort before all others."""
 
     TYPE = "kubernetes.Semver"
     major: int
@@ -27,7 +27,7 @@ class Semver(Opaque):
 
 
 def parse_semver(text: str, normalize: bool = False) -> Semver:
-    """Read a version; with ``normalize`` also one such as ``v1.02``. Raises ValueError."""
+    """Parse a version. With ``normalize``, also accept forms such as ``v1.02``. Raises ValueError."""
     if normalize:
         parts = [_LEADING_ZEROS.sub("", part) for part in text.removeprefix("v").split(".", 2)]
         text = ".".join([*parts, "0", "0"][:3])
