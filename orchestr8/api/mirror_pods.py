@@ -18,7 +18,7 @@ STATIC_PODS_MAX = 32  # per node
 
 
 def mirrored_uid(pod: Pod) -> str:
-    """Return the uid of the static pod that this pod mirrors, or "" for any other pod."""
+    """Return the UID of the static pod that this pod mirrors, or "" for any other pod."""
     uid = pod.metadata.annotations.get(MIRROR, "")
     return uid if uid and any(owner.kind == "Node" for owner in pod.metadata.owner_references) else ""
 

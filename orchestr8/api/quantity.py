@@ -90,7 +90,7 @@ def canonical(text: str) -> str:
 
 @lru_cache(maxsize=4_096)
 def nanos(text: str) -> int:
-    """Return the value in units of 10^-9, which is exact and quick to add up. Raises ValueError as ``parse`` does."""
+    """Return the value in units of 10^-9, for fast and exact sums. Raises ValueError as ``parse`` does."""
     return int(parse(text) * 10**9)
 
 

@@ -23,7 +23,7 @@ from orchestr8.api import base64_text
 
 _BAD_INDENT = "inconsistent indentation, or the preceding value needs quotes"
 _UNCLOSED = "a bracket is not closed, or a comma is missing"
-_TAB = "found a tab; YAML allows only spaces here"
+_TAB = "a tab is not allowed here: YAML requires spaces"
 _EXPLANATIONS = {
     "mapping values are not allowed in this context": (
         "unexpected colon: quote the value that contains it, or check whether the line is indented too far"
@@ -38,7 +38,7 @@ _EXPLANATIONS = {
     "found a tab character that violates indentation": _TAB,
 }
 _AT_BEGINNING = "found character that cannot start any token"
-_AFTER_BEGINNING = "did not find expected alphabetic or numeric character"  # of an alias or anchor
+_AFTER_BEGINNING = "did not find expected alphabetic or numeric character"  # in an alias or anchor name
 _TOO_DEEP = "exceeded maximum nesting depth"  # libyaml reads ahead of our own depth check
 
 

@@ -60,7 +60,7 @@ class PodCertificateRequestStatus(ApiStruct, frozen=True, kw_only=True):
     begin_refresh_at: Annotated[Time | None, about("Time at which the node should request a new certificate.")] = None
     certificate_chain: Annotated[str | None, about("The certificate and its intermediates, in PEM.")] = None
     conditions: Annotated[tuple[Condition, ...], about("One of Issued, Denied and Failed.", merge_key="type")] = ()
-    not_after: Annotated[Time | None, about("When the certificate expires.")] = None
+    not_after: Annotated[Time | None, about("Time at which the certificate expires.")] = None
     not_before: Annotated[Time | None, about("Time from which the certificate is valid.")] = None
 
 
@@ -148,8 +148,8 @@ def check_request_update(errors: FieldErrors, old: PodCertificateRequest, new: P
 
 
 def _request_row(request: PodCertificateRequest, now: dt.datetime) -> list[Cell]:
-    spec, answer = request.spec, find_condition(request, *ANSWERS)
-    state = answer.type if answer is not None else PENDING
+    spec, outcome = request.spec, find_condition(request, *ANSWERS)
+    state = outcome.type if outcome is not None else PENDING
     return [request.metadata.name, spec.pod_name, spec.service_account_name, spec.node_name, spec.signer_name, state]
 
 

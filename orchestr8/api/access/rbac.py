@@ -93,7 +93,9 @@ class RoleBinding(Object, frozen=True, kw_only=True):
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("RoleBinding")
     metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
-    role_ref: Annotated[RoleRef, about("The role: a Role of the same namespace, or a ClusterRole.")] = empty(RoleRef)
+    role_ref: Annotated[RoleRef, about("Role to grant: a Role in the same namespace, or a ClusterRole.")] = empty(
+        RoleRef
+    )
     subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that are granted the role.")] = ()
 
 
@@ -103,7 +105,7 @@ class ClusterRoleBinding(Object, frozen=True, kw_only=True):
     api_version: str = always(f"{GROUP}/v1")
     kind: str = always("ClusterRoleBinding")
     metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
-    role_ref: Annotated[RoleRef, about("The ClusterRole.")] = empty(RoleRef)
+    role_ref: Annotated[RoleRef, about("ClusterRole to grant.")] = empty(RoleRef)
     subjects: Annotated[tuple[Subject, ...], about("Users, groups and ServiceAccounts that are granted the role.")] = ()
 
 

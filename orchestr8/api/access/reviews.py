@@ -75,7 +75,7 @@ class SubjectAccessReviewStatus(ApiStruct, frozen=True, kw_only=True):
 
 
 class SelfSubjectAccessReview(Object, frozen=True, kw_only=True):
-    """A SelfSubjectAccessReview checks whether the caller may make one request."""
+    """A SelfSubjectAccessReview checks whether the caller may perform a specific request."""
 
     api_version: str = always("authorization.k8s.io/v1")
     kind: str = always("SelfSubjectAccessReview")
@@ -98,7 +98,7 @@ class SubjectAccessReviewSpec(ApiStruct, frozen=True, kw_only=True):
 
 
 class SubjectAccessReview(Object, frozen=True, kw_only=True):
-    """A SubjectAccessReview checks whether a user or group may make one request."""
+    """A SubjectAccessReview checks whether a user or group may perform a specific request."""
 
     api_version: str = always("authorization.k8s.io/v1")
     kind: str = always("SubjectAccessReview")
@@ -112,7 +112,9 @@ class SubjectAccessReview(Object, frozen=True, kw_only=True):
 
 
 class LocalSubjectAccessReview(Object, frozen=True, kw_only=True):
-    """A LocalSubjectAccessReview checks whether a user or group may make one request in the review's namespace."""
+    """A LocalSubjectAccessReview checks whether a user or group may perform a specific request in the review's
+    namespace.
+    """
 
     api_version: str = always("authorization.k8s.io/v1")
     kind: str = always("LocalSubjectAccessReview")
@@ -126,7 +128,7 @@ class LocalSubjectAccessReview(Object, frozen=True, kw_only=True):
 
 
 class ResourceRule(ApiStruct, frozen=True, kw_only=True):
-    """A ResourceRule lists the verbs that are allowed on some resources."""
+    """A ResourceRule lists the verbs that are allowed on a set of resources."""
 
     api_groups: Annotated[tuple[str, ...], about("API groups; * for all.")] = ()
     resource_names: Annotated[tuple[str, ...], about("Names of objects; empty for all.")] = ()
@@ -135,7 +137,7 @@ class ResourceRule(ApiStruct, frozen=True, kw_only=True):
 
 
 class NonResourceRule(ApiStruct, frozen=True, kw_only=True):
-    """A NonResourceRule lists the verbs that are allowed on some paths."""
+    """A NonResourceRule lists the verbs that are allowed on a set of paths."""
 
     non_resource_urls: Annotated[tuple[str, ...], about("Paths; * for all.")] = ()
     verbs: Annotated[tuple[str, ...], about("Allowed verbs; * for all.")] = always(())

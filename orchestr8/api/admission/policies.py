@@ -153,13 +153,13 @@ class ValidatingAdmissionPolicyBinding(Object, frozen=True, kw_only=True):
 
 
 class ApplyConfiguration(ApiStruct, frozen=True, kw_only=True):
-    """An ApplyConfiguration changes an object by merging some fields into it, as server-side apply does."""
+    """An ApplyConfiguration changes an object by merging fields into it, as server-side apply does."""
 
     expression: Annotated[str | None, about("CEL expression that returns an Object with the fields to merge.")] = None
 
 
 class JSONPatch(ApiStruct, frozen=True, kw_only=True):
-    """A JSONPatch changes an object by a list of patch operations."""
+    """A JSONPatch modifies an object with a list of patch operations."""
 
     expression: Annotated[str | None, about("CEL expression that returns a list of JSONPatch operations.")] = None
 

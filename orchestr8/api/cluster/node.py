@@ -165,7 +165,7 @@ class Node(Object, frozen=True, kw_only=True):
 class LeaseSpec(ApiStruct, frozen=True, kw_only=True):
     """LeaseSpec describes who holds a lease and until when."""
 
-    acquire_time: Annotated[MicroTime | None, about("When the holder acquired the lease.")] = None
+    acquire_time: Annotated[MicroTime | None, about("Time at which the holder acquired the lease.")] = None
     holder_identity: Annotated[str | None, about("Identity of the holder.", zero_matters=True)] = None
     lease_duration_seconds: Annotated[
         Int32 | None, about("Seconds for which the lease is valid after a renewal.", zero_matters=True)

@@ -42,7 +42,7 @@ class ExternalDocumentation(ApiStruct, frozen=True, kw_only=True):
 class JSONSchemaProps(ApiStruct, frozen=True, kw_only=True):
     """JSONSchemaProps is an OpenAPI v3 schema of one value, with the extensions of Kubernetes."""
 
-    additional_items: Annotated[Any, about("Not allowed.")] = None
+    additional_items: Annotated[Any, about("Not supported in custom resource schemas.")] = None
     additional_properties: Annotated[
         JSONSchemaProps | bool | None,
         about("Schema for the values of a map, or false to forbid additional keys.", zero_matters=True),
@@ -50,8 +50,8 @@ class JSONSchemaProps(ApiStruct, frozen=True, kw_only=True):
     all_of: Annotated[tuple[JSONSchemaProps, ...], about("Schemas that must all match.")] = ()
     any_of: Annotated[tuple[JSONSchemaProps, ...], about("Schemas of which at least one must match.")] = ()
     default: Annotated[Any, about("Value to use if the field is omitted.")] = None
-    definitions: Annotated[Any, about("Not allowed.")] = None
-    dependencies: Annotated[Any, about("Not allowed.")] = None
+    definitions: Annotated[Any, about("Not supported in custom resource schemas.")] = None
+    dependencies: Annotated[Any, about("Not supported in custom resource schemas.")] = None
     description: Annotated[str | None, about("Human-readable description of the value.")] = None
     enum: Annotated[tuple[Any, ...], about("The allowed values.")] = ()
     example: Annotated[Any, about("Example value, for documentation.")] = None
@@ -59,7 +59,7 @@ class JSONSchemaProps(ApiStruct, frozen=True, kw_only=True):
     exclusive_minimum: Annotated[bool | None, about("Whether the minimum itself is excluded.")] = None
     external_docs: Annotated[ExternalDocumentation | None, about("Link to further documentation.")] = None
     format: Annotated[str | None, about("Format of a string or number, such as date-time.")] = None
-    id: Annotated[str | None, about("Not allowed.")] = None
+    id: Annotated[str | None, about("Not supported in custom resource schemas.")] = None
     items: Annotated[JSONSchemaProps | None, about("Schema for the items of a list.")] = None
     max_items: Annotated[Int64 | None, about("Maximum number of items in a list.", zero_matters=True)] = None
     max_length: Annotated[Int64 | None, about("Maximum length of a string.", zero_matters=True)] = None
@@ -74,11 +74,11 @@ class JSONSchemaProps(ApiStruct, frozen=True, kw_only=True):
     nullable: Annotated[bool | None, about("Whether null is allowed.")] = None
     one_of: Annotated[tuple[JSONSchemaProps, ...], about("Schemas of which exactly one must match.")] = ()
     pattern: Annotated[str | None, about("Regular expression that must match somewhere in a string.")] = None
-    pattern_properties: Annotated[Any, about("Not allowed.")] = None
+    pattern_properties: Annotated[Any, about("Not supported in custom resource schemas.")] = None
     properties: Annotated[dict[str, JSONSchemaProps], about("The fields of an object, each with its schema.")] = {}
-    ref: Annotated[str | None, about("Not allowed.")] = _renamed_field("$ref")
+    ref: Annotated[str | None, about("Not supported in custom resource schemas.")] = _renamed_field("$ref")
     required: Annotated[tuple[str, ...], about("Fields that must be present.")] = ()
-    schema: Annotated[str | None, about("Not allowed.")] = _renamed_field("$schema")
+    schema: Annotated[str | None, about("Not supported in custom resource schemas.")] = _renamed_field("$schema")
     title: Annotated[str | None, about("Human-readable title.")] = None
     type: Annotated[str | None, about("object, array, string, integer, number or boolean.")] = None
     unique_items: Annotated[bool | None, about("Must not be true. Use a list of type set instead.")] = None

@@ -137,7 +137,7 @@ class DeviceConstraint(ApiStruct, frozen=True, kw_only=True):
 
 
 class DeviceClaimConfiguration(ApiStruct, frozen=True, kw_only=True):
-    """A DeviceClaimConfiguration holds settings for the devices of some requests."""
+    """A DeviceClaimConfiguration holds settings for the devices of specific requests."""
 
     opaque: Annotated[OpaqueDeviceConfiguration | None, about("Settings for one driver.")] = None
     requests: Annotated[tuple[str, ...], about("Requests that this applies to. Defaults to all.")] = ()

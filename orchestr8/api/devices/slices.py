@@ -53,14 +53,14 @@ class DeviceCapacity(ApiStruct, frozen=True, kw_only=True):
 class Counter(ApiStruct, frozen=True, kw_only=True):
     """A Counter is a quantity that several devices share."""
 
-    value: Annotated[Quantity, about("The amount.")] = always("")
+    value: Annotated[Quantity, about("Amount of the counter.")] = always("")
 
 
 class CounterSet(ApiStruct, frozen=True, kw_only=True):
     """A CounterSet is a named set of counters shared by the partitions of one physical device."""
 
     counters: Annotated[dict[str, Counter], about("The counters, by name.")] = {}
-    name: Annotated[str, about("Name of the set.")] = always("")
+    name: Annotated[str, about("Name of the counter set.")] = always("")
 
 
 class DeviceCounterConsumption(ApiStruct, frozen=True, kw_only=True):

@@ -106,13 +106,13 @@ class IngressLoadBalancerIngress(ApiStruct, frozen=True, kw_only=True):
 
     hostname: Annotated[str | None, about("Host name.")] = None
     ip: Annotated[str | None, about("IP address.")] = None
-    ports: Annotated[tuple[IngressPortStatus, ...], about("Ports.")] = ()
+    ports: Annotated[tuple[IngressPortStatus, ...], about("Status of each port.")] = ()
 
 
 class IngressLoadBalancerStatus(ApiStruct, frozen=True, kw_only=True):
     """IngressLoadBalancerStatus lists the addresses at which an Ingress is served."""
 
-    ingress: Annotated[tuple[IngressLoadBalancerIngress, ...], about("Addresses.")] = ()
+    ingress: Annotated[tuple[IngressLoadBalancerIngress, ...], about("Addresses at which the Ingress is served.")] = ()
 
 
 class IngressStatus(ApiStruct, frozen=True, kw_only=True):

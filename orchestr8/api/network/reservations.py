@@ -27,7 +27,7 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
 
     ``ports`` holds the protocol and number of the ports reserved on every host. ``nodes`` and ``masters`` hold
     addresses; a host that is both counts as a node. ``external_ranges`` are the CIDRs allowed in ``spec.externalIPs``.
-    The ``refuses`` methods return why a port or address is rejected, or "" if it is allowed.
+    The ``*_problem`` methods return why a port or address is rejected, or "" if it is allowed.
     """
 
     ports: frozenset[tuple[str, int]] = frozenset({("TCP", _SSH), ("TCP", _API), ("TCP", _RPC)})
@@ -35,25 +35,25 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
     masters: frozenset[str] = frozenset()
     external_ranges: tuple[str, ...] = ()
 
-    def refuses_port(self, protocol: str, port: int) -> str:
+    def port_problem(self, protocol: str, port: int) -> str:
         """Check a node port: a hostPort, a nodePort, or a load balancer's port on the nodes' addresses."""
         if (protocol, port) not in self.ports:
             return ""
         return f"port {port}/{protocol} is reserved on nodes (for SSH, the masters or the overlay network)"
 
-    def refuses(self, address: str, protocol: str, port: int) -> str:
+    def endpoint_problem(self, address: str, protocol: str, port: int) -> str:
         """Check an external address and port of a Service."""
-        if why := self.refuses_address(address):
+        if why := self.address_problem(address):
             return why
-        return self.refuses_port(protocol, port) if _canonical(address) in self.nodes else ""
+        return self.port_problem(protocol, port) if _canonical(address) in self.nodes else ""
 
-    def refuses_address(self, address: str) -> str:
+    def address_problem(self, address: str) -> str:
         """Check an external address of a Service, regardless of the port."""
         if why := special_purpose_problem(address):
             return f"{address} {why}"
         return f"{address} is the address of a master" if _canonical(address) in self.masters else ""
 
-    def refuses_external(self, address: str) -> str:
+    def external_ip_problem(self, address: str) -> str:
         """Check an entry of ``spec.externalIPs`` against the ranges that the operator allows."""
         try:
             if any(parse_address(address) in parse_network(each) for each in self.external_ranges):

@@ -55,7 +55,7 @@ class LoadBalancerIngress(ApiStruct, frozen=True, kw_only=True):
     hostname: Annotated[str | None, about("Host name.")] = None
     ip: Annotated[str | None, about("IP address.")] = None
     ip_mode: Annotated[str | None, about("How the load balancer delivers traffic: VIP or Proxy.")] = None
-    ports: Annotated[tuple[PortStatus, ...], about("Ports.")] = ()
+    ports: Annotated[tuple[PortStatus, ...], about("Status of each port.")] = ()
 
 
 class LoadBalancerStatus(ApiStruct, frozen=True, kw_only=True):
@@ -170,9 +170,9 @@ class EndpointPort(ApiStruct, frozen=True, kw_only=True):
 class EndpointSubset(ApiStruct, frozen=True, kw_only=True):
     """An EndpointSubset is a group of addresses that have the same ports."""
 
-    addresses: Annotated[tuple[EndpointAddress, ...], about("Addresses.")] = ()
+    addresses: Annotated[tuple[EndpointAddress, ...], about("Addresses that are ready for traffic.")] = ()
     not_ready_addresses: Annotated[tuple[EndpointAddress, ...], about("Addresses of pods that are not ready.")] = ()
-    ports: Annotated[tuple[EndpointPort, ...], about("Ports.")] = ()
+    ports: Annotated[tuple[EndpointPort, ...], about("Ports of the endpoints.")] = ()
 
 
 class Endpoints(Object, frozen=True, kw_only=True):
@@ -259,4 +259,4 @@ class EndpointSlice(Object, frozen=True, kw_only=True):
     metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
     address_type: Annotated[str, about("IPv4, IPv6 or FQDN.")] = always("")
     endpoints: Annotated[tuple[Endpoint, ...], about("Endpoints in this slice.")] = always(())
-    ports: Annotated[tuple[SliceEndpointPort, ...], about("Ports.")] = ()
+    ports: Annotated[tuple[SliceEndpointPort, ...], about("Ports of the endpoints.")] = ()

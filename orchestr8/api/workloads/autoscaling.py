@@ -88,11 +88,13 @@ class ExternalMetricSource(ApiStruct, frozen=True, kw_only=True):
 class MetricSpec(ApiStruct, frozen=True, kw_only=True):
     """MetricSpec describes one metric to scale on. Only the field that matches its type is set."""
 
-    container_resource: Annotated[ContainerResourceMetricSource | None, about("For type ContainerResource.")] = None
-    external: Annotated[ExternalMetricSource | None, about("For type External.")] = None
-    object: Annotated[ObjectMetricSource | None, about("For type Object.")] = None
-    pods: Annotated[PodsMetricSource | None, about("For type Pods.")] = None
-    resource: Annotated[ResourceMetricSource | None, about("For type Resource.")] = None
+    container_resource: Annotated[
+        ContainerResourceMetricSource | None, about("Used if the type is ContainerResource.")
+    ] = None
+    external: Annotated[ExternalMetricSource | None, about("Used if the type is External.")] = None
+    object: Annotated[ObjectMetricSource | None, about("Used if the type is Object.")] = None
+    pods: Annotated[PodsMetricSource | None, about("Used if the type is Pods.")] = None
+    resource: Annotated[ResourceMetricSource | None, about("Used if the type is Resource.")] = None
     type: Annotated[str, about("Resource, ContainerResource, Pods, Object or External.")] = always("")
 
 
@@ -138,11 +140,13 @@ class ExternalMetricStatus(ApiStruct, frozen=True, kw_only=True):
 class MetricStatus(ApiStruct, frozen=True, kw_only=True):
     """MetricStatus reports the current value of one metric. Only the field that matches its type is set."""
 
-    container_resource: Annotated[ContainerResourceMetricStatus | None, about("For type ContainerResource.")] = None
-    external: Annotated[ExternalMetricStatus | None, about("For type External.")] = None
-    object: Annotated[ObjectMetricStatus | None, about("For type Object.")] = None
-    pods: Annotated[PodsMetricStatus | None, about("For type Pods.")] = None
-    resource: Annotated[ResourceMetricStatus | None, about("For type Resource.")] = None
+    container_resource: Annotated[
+        ContainerResourceMetricStatus | None, about("Used if the type is ContainerResource.")
+    ] = None
+    external: Annotated[ExternalMetricStatus | None, about("Used if the type is External.")] = None
+    object: Annotated[ObjectMetricStatus | None, about("Used if the type is Object.")] = None
+    pods: Annotated[PodsMetricStatus | None, about("Used if the type is Pods.")] = None
+    resource: Annotated[ResourceMetricStatus | None, about("Used if the type is Resource.")] = None
     type: Annotated[str, about("Resource, ContainerResource, Pods, Object or External.")] = always("")
 
 

@@ -66,7 +66,7 @@ class SuccessPolicy(ApiStruct, frozen=True, kw_only=True):
 
 
 class JobSpec(ApiStruct, frozen=True, kw_only=True):
-    """JobSpec describes the pods of a Job, how many must succeed, how many run at once and when to give up."""
+    """JobSpec describes the pods of a Job, how many must succeed, how many run at once and its retry limits."""
 
     active_deadline_seconds: Annotated[
         Int64 | None, about("Seconds after which the Job fails and its pods are terminated.", zero_matters=True)

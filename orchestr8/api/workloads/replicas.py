@@ -113,7 +113,7 @@ class DeploymentStatus(ApiStruct, frozen=True, kw_only=True):
         None
     )
     collision_count: Annotated[
-        Int32 | None, about("How often a name for a ReplicaSet was taken already.", zero_matters=True)
+        Int32 | None, about("Number of name collisions when creating ReplicaSets.", zero_matters=True)
     ] = None
     conditions: Annotated[
         tuple[DeploymentCondition, ...], about("Current conditions, one per type.", merge_key="type")

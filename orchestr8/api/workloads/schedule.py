@@ -134,7 +134,7 @@ def parse(text: str) -> Schedule:
 
 @lru_cache(maxsize=1024)
 def zone(name: str | None) -> tzinfo:
-    """Return the time zone of that name, or UTC for None. Raises ValueError."""
+    """Return the named time zone, or UTC for None. Raises ValueError."""
     if name is None:
         return UTC
     try:

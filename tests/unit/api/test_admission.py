@@ -22,7 +22,7 @@ W = "webhooks[0]"
         (f"{W}.failurePolicy", "Perhaps", f"{W}.failurePolicy", "Unsupported value"),
         (f"{W}.clientConfig", {}, f"{W}.clientConfig", "exactly one of url or service"),
         (f"{W}.clientConfig", {"url": "http://a"}, f"{W}.clientConfig.url", "https://"),
-        (f"{W}.clientConfig", {"url": "https://a/b?c"}, f"{W}.clientConfig.url", "neither user, query"),
+        (f"{W}.clientConfig", {"url": "https://a/b?c"}, f"{W}.clientConfig.url", "not contain a user, query"),
         (f"{W}.clientConfig.service.path", "a", f"{W}.clientConfig.service.path", "start with a '/'"),
         (f"{W}.rules[0].operations", ["LIST"], f"{W}.rules[0].operations[0]", "Unsupported value"),
         (f"{W}.rules[0].apiGroups", [], f"{W}.rules[0].apiGroups", "Required value"),

@@ -144,8 +144,8 @@ def test_numbers_stand_for_quantities_and_are_spelled_as_kubernetes_does() -> No
         ("Pod", {"spec": {"hostNetwork": 0}}, "spec.hostNetwork: expected boolean, got integer"),
         ("Secret", {"data": {"a": "eA==", "b": "?"}}, "data.b: invalid base64 encoded string"),
         ("Pod", {"metadata": {"creationTimestamp": "yesterday"}}, "metadata.creationTimestamp: invalid RFC3339"),
-        ("Pod", {"kind": "Node"}, "kind: the body says 'Node', expected 'Pod'"),
-        ("Pod", {"apiVersion": "v2"}, "apiVersion: the body says 'v2', expected 'v1'"),
+        ("Pod", {"kind": "Node"}, "kind: the body has 'Node', expected 'Pod'"),
+        ("Pod", {"apiVersion": "v2"}, "apiVersion: the body has 'v2', expected 'v1'"),
         ("Pod", [], "expected an object, got list"),
     ],
 )
@@ -196,7 +196,7 @@ def test_unknown_fields_are_named_wherever_they_are() -> None:
 
 
 def test_a_kind_that_is_not_served_is_not_found() -> None:
-    with pytest.raises(NotFound, match="no kind 'Gadget'"):
+    with pytest.raises(NotFound, match="does not serve the kind 'Gadget'"):
         codec.read("Gadget", {})
 
 

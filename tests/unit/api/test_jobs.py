@@ -82,7 +82,7 @@ RESTART = "spec.template.spec.restartPolicy"
 OF_JOB = "spec.jobTemplate.spec"
 # kind, path of the change, its value, path that the answer names, a part of its message
 BROKEN: list[tuple[str, str, Any, str, str]] = [
-    ("Job", "metadata.name", "a" * 62, "metadata.name", "a pod could not be called"),
+    ("Job", "metadata.name", "a" * 62, "metadata.name", "invalid pod host name"),
     ("Job", "spec.parallelism", -1, "spec.parallelism", "greater than or equal to 0"),
     ("Job", "spec.parallelism", 100_001, "spec.parallelism", "less than or equal to 100000"),
     ("Job", "spec.completions", 100_001, "spec.maxFailedIndexes", "Required"),
@@ -100,20 +100,20 @@ BROKEN: list[tuple[str, str, Any, str, str]] = [
     ("Job", f"{RULE}.onExitCodes", NONE, RULE, "one of onExitCodes and onPodConditions is required"),
     ("Job", f"{RULE}.onPodConditions", [{"type": "A"}], RULE, "specifying both"),
     ("Job", f"{RULE}.onExitCodes.values", [0], f"{RULE}.onExitCodes.values[0]", "must not be 0"),
-    ("Job", f"{RULE}.onExitCodes.values", [4, 3], f"{RULE}.onExitCodes.values", "must be ordered"),
+    ("Job", f"{RULE}.onExitCodes.values", [4, 3], f"{RULE}.onExitCodes.values", "in ascending order"),
     ("Job", f"{RULE}.onExitCodes.values", [], f"{RULE}.onExitCodes.values", "at least one value"),
     ("Job", f"{RULE}.onExitCodes.containerName", "x", f"{RULE}.onExitCodes.containerName", "must be one of"),
     ("Job", SUCCESS, {}, SUCCESS, "at least one of"),
-    ("Job", f"{SUCCESS}.succeededIndexes", "3-5", f"{SUCCESS}.succeededIndexes", "below the completions, 5"),
-    ("Job", f"{SUCCESS}.succeededIndexes", "2,1", f"{SUCCESS}.succeededIndexes", "in rising order"),
+    ("Job", f"{SUCCESS}.succeededIndexes", "3-5", f"{SUCCESS}.succeededIndexes", "less than completions (5)"),
+    ("Job", f"{SUCCESS}.succeededIndexes", "2,1", f"{SUCCESS}.succeededIndexes", "in ascending order"),
     ("Job", f"{SUCCESS}.succeededCount", 5, f"{SUCCESS}.succeededCount", "less than or equal to 4"),
     ("CronJob", "metadata.name", "a" * 53, "metadata.name", "no more than 52 characters"),
     ("CronJob", "spec.schedule", "", "spec.schedule", "Required"),
-    ("CronJob", "spec.schedule", "0 25 * * *", "spec.schedule", "hour: '25' is not 0 to 23"),
+    ("CronJob", "spec.schedule", "0 25 * * *", "spec.schedule", "hour: '25' is not between 0 and 23"),
     ("CronJob", "spec.timeZone", "Mars", "spec.timeZone", "unknown time zone"),
     ("CronJob", "spec.concurrencyPolicy", "Maybe", "spec.concurrencyPolicy", "Unsupported value"),
     ("CronJob", "spec.startingDeadlineSeconds", -1, "spec.startingDeadlineSeconds", "greater than or equal to 0"),
-    ("CronJob", f"{OF_JOB}.selector", {"matchLabels": {"a": "b"}}, f"{OF_JOB}.selector", "of its own"),
+    ("CronJob", f"{OF_JOB}.selector", {"matchLabels": {"a": "b"}}, f"{OF_JOB}.selector", "generated for each Job"),
     ("CronJob", f"{OF_JOB}.{RESTART[5:]}", NONE, f"{OF_JOB}.{RESTART[5:]}", "Unsupported value"),
 ]
 

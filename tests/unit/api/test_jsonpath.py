@@ -48,5 +48,5 @@ def test_only_a_path_of_plain_fields_can_be_written_by() -> None:
 
 @pytest.mark.parametrize("path", ["spec", ".spec.ports[", "..", ".a b", '.a[?(@.b=="c)]', ".a[?(@.b==c)]"])
 def test_what_is_no_path_is_named(path: str) -> None:
-    with pytest.raises(BadRequest, match=r"makes no sense from|neither a text"):
+    with pytest.raises(BadRequest, match=r"syntax error at|neither a quoted string"):
         jsonpath.parse(path)

@@ -96,7 +96,7 @@ def test_a_json_patch_is_applied(operations: list[dict[str, Any]], result: Any) 
         ([{"op": "remove", "path": "/spec/none"}], "operation 0 (remove /spec/none)"),
         ([{"op": "replace", "path": "/none/deep", "value": 1}], "operation 0"),
         ([{"op": "add", "path": "/spec/list/7", "value": 1}], "operation 0"),
-        ([{"op": "replace", "path": "", "value": 1}], "leaves no JSON object"),
+        ([{"op": "replace", "path": "", "value": 1}], "is not a JSON object"),
     ],
 )
 def test_a_json_patch_that_does_not_fit_is_invalid(operations: Any, complaint: str) -> None:

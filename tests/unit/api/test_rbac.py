@@ -21,7 +21,7 @@ from tests.unit.api.test_columns import cells
 from tests.unit.api.valid_objects import changed, good
 
 REFUSED: list[tuple[str, str, Any, str, str]] = [
-    ("Role", "metadata.name", "a/b", "metadata.name", "nor hold '/'"),
+    ("Role", "metadata.name", "a/b", "metadata.name", "or contain '/'"),
     ("Role", "rules[0].verbs", [], "rules[0].verbs", "at least one value"),
     ("Role", "rules[0].apiGroups", [], "rules[0].apiGroups", 'the core group is ""'),
     ("Role", "rules[0].resources", [], "rules[0].resources", "at least one"),
@@ -32,7 +32,7 @@ REFUSED: list[tuple[str, str, Any, str, str]] = [
         "rules[0].nonResourceURLs",
         "use a ClusterRole",
     ),
-    ("ClusterRole", "rules[0].nonResourceURLs", ["/a"], "rules[0].nonResourceURLs", "not for both"),
+    ("ClusterRole", "rules[0].nonResourceURLs", ["/a"], "rules[0].nonResourceURLs", "cannot apply to both"),
     ("ClusterRole", "aggregationRule", {}, "aggregationRule.clusterRoleSelectors", "Required value"),
     (
         "ClusterRole",
@@ -64,7 +64,7 @@ def test_a_broken_rule_is_named_by_its_field(kind: str, path: str, value: Any, f
 @pytest.mark.parametrize("kind", ["RoleBinding", "ClusterRoleBinding"])
 def test_a_binding_keeps_its_role(kind: str) -> None:
     (cause,) = validate_update(good(kind), changed(kind, "roleRef.name", "other"))
-    assert cause.field == "roleRef" and "make it anew" in cause.message
+    assert cause.field == "roleRef" and "create it again" in cause.message
 
 
 def test_groups_of_role_and_subjects_are_filled_in() -> None:

@@ -194,13 +194,13 @@ def test_what_meets_nothing_is_added_without_directives() -> None:
         (in_template(containers=["x"]), "spec.template.spec.containers[0]: must be an object"),
         (in_web(env=[{"name": "X", "$patch": "explode"}]), "unknown $patch directive 'explode'"),
         ({"metadata": {"labels": {"$patch": "merge"}}}, "metadata.labels: unknown $patch directive"),
-        ({"spec": {"strategy": {"$retainKeys": ["type"], "rollingUpdate": {}}}}, "missing in $retainKeys"),
+        ({"spec": {"strategy": {"$retainKeys": ["type"], "rollingUpdate": {}}}}, "not listed in $retainKeys"),
         (in_web(**{"$setElementOrder/env": "X"}), "env: $setElementOrder must be a list"),
         (
             in_web(**{"$setElementOrder/env": [{"name": "Y"}], "env": [{"name": "X", "value": "1"}]}),
             "does not match $setElementOrder",
         ),
-        ({"metadata": {"finalizers": [{}]}}, "metadata.finalizers: items must be plain values"),
+        ({"metadata": {"finalizers": [{}]}}, "metadata.finalizers: items must be scalar values"),
         ([], "must be a JSON object"),
     ],
 )

@@ -84,7 +84,9 @@ def test_what_is_run_passes_in_silence(spec: dict[str, Any]) -> None:
 def test_a_template_is_judged_under_its_own_path_and_the_warning_says_why() -> None:
     template = {"spec": pod(schedulingGroup={"podGroupName": "a"}, os={"name": "windows"})}
     warnings, refusals = find_unsupported(codec.from_builtins("Deployment", {"spec": {"template": template}}))
-    assert warnings == ("spec.template.spec.schedulingGroup has no effect on orchestr8: pods are scheduled one by one",)
+    assert warnings == (
+        "spec.template.spec.schedulingGroup has no effect on orchestr8: pods are scheduled individually",
+    )
     assert [cause.field for cause in refusals] == ["spec.template.spec.os.name"]
     assert refusals[0].reason == "FieldValueForbidden"
 
