@@ -112,9 +112,7 @@ class SubjectAccessReview(Object, frozen=True, kw_only=True):
 
 
 class LocalSubjectAccessReview(Object, frozen=True, kw_only=True):
-    """A LocalSubjectAccessReview checks whether a user or group may perform a specific request in the review's
-    namespace.
-    """
+    """A LocalSubjectAccessReview checks whether a user or group may perform a request in the review's namespace."""
 
     api_version: str = always("authorization.k8s.io/v1")
     kind: str = always("LocalSubjectAccessReview")

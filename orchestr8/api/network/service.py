@@ -107,9 +107,7 @@ class ServiceSpec(ApiStruct, frozen=True, kw_only=True):
 
     @property
     def held_cluster_ips(self) -> tuple[str, ...]:
-        """Return the cluster IPs that this Service holds. Those of an ExternalName Service are unvalidated and
-        ignored.
-        """
+        """Return the cluster IPs that this Service holds. An ExternalName Service's are unvalidated, so ignore them."""
         if self.type == "ExternalName":
             return ()
         return tuple(dict.fromkeys(ip for ip in (self.cluster_ip, *self.cluster_ips) if ip and ip != HEADLESS))
