@@ -1,6 +1,7 @@
-"""Keep a master from calling into the cluster for a user: for a notification, or for a git source.
+"""Prevent user-supplied URLs (notifications, git sources) from making a master connect to cluster-internal addresses.
 
-A master's request comes from inside: it would pass the hosts' firewalls and the network policies of other namespaces.
+A master's request originates inside the cluster, so it would bypass host firewalls and the network policies of other
+namespaces.
 """
 
 from __future__ import annotations
@@ -20,81 +21,87 @@ from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.store.view import View
 
-_OF_A_HOST = "an address of one of the cluster's hosts"
-# "This network", and the metadata services of clouds that are not link-local.
+_CLUSTER_HOST = "an address of one of the cluster's hosts"
+# "This network" (0.0.0.0/8), and cloud metadata services that are not link-local.
 _SPECIAL = tuple(map(parse_network, ("0.0.0.0/8", "100.100.100.200/32", "fd00:ec2::254/128")))
 _NAT64 = parse_network("64:ff9b::/96")
 
 
 class AddressRefused(Exception):
-    """Raised for a host that must not be called. Its text says what the host's address is."""
+    """The host must not be contacted. The message says what kind of address it resolves to."""
 
 
 class AddressGuard(msgspec.Struct, frozen=True):
-    """Holds the addresses of the cluster's hosts, and the ranges of its pods and Services."""
+    """Addresses of the cluster's hosts, and the pod and Service CIDRs."""
 
     hosts: frozenset[Address] = frozenset()
     ranges: tuple[Network, ...] = ()
 
     def refusal(self, address: Address) -> str:
-        """Return what the address is if it must not be called, else ""."""
-        address = _unwrapped(address)
+        """Describe the address if it is blocked; return "" if it is allowed."""
+        address = _unwrap_ipv4(address)
         if not is_of_one_host(address) or any(address in each for each in _SPECIAL):
             return "a loopback, link-local or other special address"
         if address in self.hosts:
-            return _OF_A_HOST
+            return _CLUSTER_HOST
         return "an address of a pod or Service" if any(address in each for each in self.ranges) else ""
 
 
 def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> AddressGuard:
-    """Return the guard. ``masters``: their hosts, of which names are ignored. ``ranges``: of pods and Services."""
+    """Build the guard for this cluster.
+
+    ``masters`` are the masters' hosts (DNS names are ignored); ``ranges`` are the pod and Service CIDRs.
+    """
     nodes, api = view.list(Node), view.get(EndpointSlice, *API_SERVICE)
-    of_nodes = (each.address for node in nodes for each in node.status.addresses)
-    of_api = (address for each in (api.endpoints if api is not None else ()) for address in each.addresses)
+    node_addresses = (each.address for node in nodes for each in node.status.addresses)
+    api_addresses = (address for each in (api.endpoints if api is not None else ()) for address in each.addresses)
     hosts, networks = set(), set()
-    for text in (*masters, *of_nodes, *of_api):
+    for text in (*masters, *node_addresses, *api_addresses):
         with contextlib.suppress(ValueError):
             hosts.add(parse_address(text))
-    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *_of_services(view)):
+    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *_service_addresses(view)):
         with contextlib.suppress(ValueError):
             networks.add(parse_network(text, strict=False))
     return AddressGuard(frozenset(hosts), tuple(networks))
 
 
 async def resolve(host: str, port: int, guard: AddressGuard | None) -> list[tuple[int, Any]]:
-    """Return family and socket address of each address of a host. Raises AddressRefused, OSError and ValueError.
+    """Return the family and socket address of each IP address of a host.
 
-    Connect to one of these, never to the name: that may lead elsewhere the next time.
+    Always connect to one of the results, never to the name, which may resolve differently the next time. Raises
+    AddressRefused, OSError or ValueError.
     """
     found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     if guard is not None:
-        for family, *_, place in found:
-            if what := guard.refusal(parse_address(str(place[0]).partition("%")[0])) or _own_address(family, place):
-                raise AddressRefused(what)
-    return [(family, place) for family, *_, place in found]
+        for family, *_, sockaddr in found:
+            if reason := guard.refusal(parse_address(str(sockaddr[0]).partition("%")[0])) or _describe_if_local(
+                family, sockaddr
+            ):
+                raise AddressRefused(reason)
+    return [(family, sockaddr) for family, *_, sockaddr in found]
 
 
-def _own_address(family: int, place: Any) -> str:
-    """Return a refusal for an address of this host that the cluster does not know, such as that of a second link.
+def _describe_if_local(family: int, sockaddr: Any) -> str:
+    """Describe the address if it belongs to this host, for example to a second interface unknown to the cluster.
 
-    To connect a datagram socket sends nothing: the kernel only chooses the address that it would send from.
+    Connecting a datagram socket sends nothing: the kernel only selects the source address.
     """
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.connect(place)
-        return _OF_A_HOST if probe.getsockname()[0] == probe.getpeername()[0] else ""
+        probe.connect(sockaddr)
+        return _CLUSTER_HOST if probe.getsockname()[0] == probe.getpeername()[0] else ""
     return ""
 
 
-def _of_services(view: View) -> Iterator[str]:
-    """Yield the addresses of Services: any of them may lie outside of the range of the settings."""
+def _service_addresses(view: View) -> Iterator[str]:
+    """Yield the IP addresses of all Services, which may lie outside the configured Service CIDR."""
     for service in view.list(Service):
         yield from service.spec.held_cluster_ips
         yield from service.spec.external_ips
         yield from (each.ip for each in service.status.load_balancer.ingress if each.ip)
 
 
-def _unwrapped(address: Address) -> Address:
-    """Return the IPv4 address that an IPv6 address stands for, else the address itself."""
+def _unwrap_ipv4(address: Address) -> Address:
+    """Return the IPv4 address embedded in an IPv6 address, or the address itself if there is none."""
     if isinstance(address, ipaddress.IPv4Address):
         return address
     if address in _NAT64:

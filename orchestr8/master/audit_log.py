@@ -1,12 +1,13 @@
-"""Record who changed what through the API, and who read Secrets: which requests, with what contents, and where.
+"""Audit log: who changed what through the API, and who read Secrets.
 
-Recorded are requests that change something (also behind the proxy, by their method), that connect to a container, that
-read a Secret or the data of volumes and backups, and those that try to impersonate without permission. Requests of
-unknown clients are never recorded, or a stranger could fill the log; bodies are never recorded.
+The log records requests that modify something (for proxied requests, judged by the HTTP method), connect to a
+container, read a Secret or volume or backup data, or attempt to impersonate without permission. It never records
+unauthenticated requests, because anyone could then fill it, and it never records bodies.
 
-Recording never delays a request: entries wait in a bounded queue for a thread that writes them to files in the master's
-folder, or to the journal. Entries that do not fit into the queue or on the disk are counted, and the next line says how
-many were lost. The newest file is ``audit.log``, the oldest ``audit.log.9``.
+Logging never delays a request. Entries wait in a bounded queue, and a thread writes them to the master's data directory
+or to the journal. Entries that do not fit in the queue or on the disk are counted, and the next line written reports
+how many were lost. The newest file is ``audit.log``, the oldest ``audit.log.9``.
+
 Source: Kubernetes, "Auditing" (Metadata).
 """
 
@@ -31,17 +32,17 @@ from orchestr8.master.apiserver.routes import PROXY, ResourceTarget
 from orchestr8.raft.health.disk_reserve import reserve_bytes
 
 _READING = ("GET", "HEAD")
-_CONNECTING = ("attach", "exec", "portforward")  # they may start as a GET, but can change something
+_CONNECTING = ("attach", "exec", "portforward")  # may start as a GET, but can modify state
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete", "GET": "get", "HEAD": "get"}
-_MAX_NAME_CHARS = 256  # a name may be as long as a header
+_MAX_NAME_CHARS = 256  # a name can be as long as a header
 _IMPERSONATED = "impersonate-user"
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Hold one line of the log.
+    """One line of the audit log.
 
-    ``by`` is the authenticated user when it impersonated ``user``. ``path`` is set for requests that are not about an
-    object, and for proxied ones. ``revision`` is that of the written object, or else the newest that this master had.
+    ``by`` is the authenticated user if that user impersonated ``user``. ``path`` is set for non-resource and proxied
+    requests. ``revision`` is the revision of the written object, or otherwise this master's latest revision.
     ``dry_run`` marks a request that wrote nothing.
     """
 
@@ -77,13 +78,13 @@ class _Action(msgspec.Struct, frozen=True):
 
 
 def is_recorded(request: Request, target: ResourceTarget | None) -> bool:
-    """Return whether the request goes into the log."""
+    """Return whether the request must be logged."""
     if target is None:
         return (
-            request.method not in _READING or _is_refused_impersonation(request) or _own_api_action(request) is not None
+            request.method not in _READING or _is_denied_impersonation(request) or _own_api_action(request) is not None
         )
     if not target.kind.stored:
-        return False  # it only asks a question, whatever its method
+        return False  # a review only answers a query, whatever its method
     return request.method not in _READING or target.subresource in _CONNECTING or target.kind.kind == "Secret"
 
 
@@ -98,12 +99,12 @@ def audit_entry(
     revision: int,
     dry_run: bool = False,
 ) -> AuditEntry:
-    """Describe a request and its response.
+    """Build the log entry for a request and its response.
 
-    ``authenticated_user`` is the user of the certificate or token. ``revision`` is the newest on this master.
+    ``authenticated_user`` is the user named by the certificate or token. ``revision`` is this master's latest revision.
     """
     user = request.identity.user or authenticated_user
-    action, written = _action(request, target), _written(response)
+    action, written = _action(request, target), _written_metadata(response)
     return AuditEntry(
         time=time,
         id=id,
@@ -124,7 +125,7 @@ def audit_entry(
 def _action(request: Request, target: ResourceTarget | None) -> _Action:
     verb = _VERBS.get(request.method, request.method.lower())
     if target is None:
-        if _is_refused_impersonation(request):
+        if _is_denied_impersonation(request):
             return _Action("impersonate", "users", name=request.headers.get(_IMPERSONATED, ""))
         return _own_api_action(request) or _Action(verb)
     resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
@@ -132,7 +133,7 @@ def _action(request: Request, target: ResourceTarget | None) -> _Action:
 
 
 def _own_api_action(request: Request) -> _Action | None:
-    """Return the action of a request below /orchestr8/v1 that names an object; None for lists: they have no secrets."""
+    """Return the action of an /orchestr8/v1 request for a single object, or None for lists, which hold no secrets."""
     if not request.path.startswith(OWN_API):
         return None
     match request.path.removeprefix(OWN_API).rstrip("/").split("/"):
@@ -150,12 +151,12 @@ def _own_api_action(request: Request) -> _Action | None:
     return None
 
 
-def _is_refused_impersonation(request: Request) -> bool:
-    """Return whether an impersonation was refused: the identity is only set when it was allowed."""
+def _is_denied_impersonation(request: Request) -> bool:
+    """Return whether impersonation was denied. The request's identity is only set if it was allowed."""
     return not request.identity.user and any(name.startswith("impersonate-") for name in request.headers)
 
 
-def _written(response: AnyResponse) -> _Meta:
+def _written_metadata(response: AnyResponse) -> _Meta:
     if not isinstance(response, Response) or response.status >= 300:
         return _Meta()
     try:
@@ -165,47 +166,47 @@ def _written(response: AnyResponse) -> _Meta:
 
 
 FILE_NAME = "audit.log"
-_JOURNAL_NOTICE = b"<5>"  # the priority "notice" of the journal
-_GATHER_SECONDS = 0.02  # between two writes: the way to the thread and the file costs as much as a request
+_JOURNAL_NOTICE = b"<5>"  # journal priority "notice"
+_BATCH_SECONDS = 0.02  # pause between writes: a thread hop plus a file write costs as much as a request
 Write = Callable[[bytes], None]
 
 
 class AuditLog:
-    """Queue entries and write them in a thread; ``write`` appends whole lines, and raises OSError."""
+    """Queue of entries that a thread writes out. ``write`` appends complete lines and may raise OSError."""
 
     def __init__(self, write: Write) -> None:
         self._write = write
-        self._waiting: list[AuditEntry] = []
+        self._pending: list[AuditEntry] = []
         self._lost = 0
         self._available = trio.Event()
 
     def record(self, entry: AuditEntry) -> None:
-        if len(self._waiting) >= limits.AUDIT_WAITING:
+        if len(self._pending) >= limits.AUDIT_WAITING:
             self._lost += 1
             return
-        self._waiting.append(entry)
+        self._pending.append(entry)
         self._available.set()
 
     async def run(self) -> None:
-        """Write entries until cancelled; all that were queued by then are written."""
+        """Write entries until cancelled, then flush the queue."""
         try:
             while True:
                 await self._available.wait()
                 self._available = trio.Event()
-                with trio.CancelScope(shield=True):  # entries that have left the queue must be written
-                    lost = await trio.to_thread.run_sync(self._write_entries, *self._take())
+                with trio.CancelScope(shield=True):  # dequeued entries must be written
+                    lost = await trio.to_thread.run_sync(self._write_entries, *self._drain())
                     self._lost += lost
-                await trio.sleep(_GATHER_SECONDS)
+                await trio.sleep(_BATCH_SECONDS)
         finally:
-            self._lost += self._write_entries(*self._take())
+            self._lost += self._write_entries(*self._drain())
 
-    def _take(self) -> tuple[list[AuditEntry], int]:
-        taken = self._waiting, self._lost
-        self._waiting, self._lost = [], 0
+    def _drain(self) -> tuple[list[AuditEntry], int]:
+        taken = self._pending, self._lost
+        self._pending, self._lost = [], 0
         return taken
 
     def _write_entries(self, entries: list[AuditEntry], lost: int) -> int:
-        """Write the entries and return how many were lost. Runs in a thread, so it must not change the counter."""
+        """Write the entries and return how many were lost. Runs in a thread, so it must not update the counter."""
         lines = [msgspec.json.encode(each) for each in entries]
         if lost:
             lines.append(msgspec.json.encode({"lost": lost}))
@@ -215,16 +216,16 @@ class AuditLog:
             self._write(b"\n".join(lines) + b"\n")
         except OSError as error:
             lost += len(entries)
-            get_logger().warning("the audit log cannot be written", why=str(error), lost=lost)
+            get_logger().warning("cannot write the audit log", why=str(error), lost=lost)
             return lost
         return 0
 
 
-def open_log(destination: str, folder: Path) -> AuditLog | None:
-    """Open the log that the setting ``master.audit`` names: file, journal or off."""
+def open_log(destination: str, directory: Path) -> AuditLog | None:
+    """Open the log selected by the ``master.audit`` setting: file, journal or off."""
     if destination == "off":
         return None
-    return AuditLog(write_to_journal if destination == "journal" else RotatingFile(folder).write)
+    return AuditLog(write_to_journal if destination == "journal" else RotatingFile(directory).write)
 
 
 def write_to_journal(lines: bytes) -> None:
@@ -233,22 +234,22 @@ def write_to_journal(lines: bytes) -> None:
 
 
 class RotatingFile:
-    """Append to a file; rename it when it is full, and delete the oldest."""
+    """Append-only file that is rotated when full. The oldest file is deleted."""
 
     def __init__(
-        self, folder: Path, *, max_bytes: int = limits.AUDIT_FILE_BYTES, max_files: int = limits.AUDIT_FILES
+        self, directory: Path, *, max_bytes: int = limits.AUDIT_FILE_BYTES, max_files: int = limits.AUDIT_FILES
     ) -> None:
-        self._folder = folder
+        self._directory = directory
         self._max_bytes = max_bytes
-        self._files = log_files(folder, max_files)
+        self._files = log_files(directory, max_files)
 
     def write(self, lines: bytes) -> None:
-        """Append lines. Raises OSError, also when the Raft log needs the remaining space."""
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        space = shutil.disk_usage(self._folder)
+        """Append lines. Raises OSError on failure, or if the Raft log needs the remaining disk space."""
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        space = shutil.disk_usage(self._directory)
         if space.free < 2 * reserve_bytes(space.total):
             raise OSError("the disk is nearly full")
-        file = self._folder / FILE_NAME
+        file = self._directory / FILE_NAME
         if file.exists() and file.stat().st_size + len(lines) > self._max_bytes:
             for older, newer in pairwise(reversed(self._files)):
                 if newer.exists():
@@ -257,6 +258,6 @@ class RotatingFile:
             opened.write(lines)
 
 
-def log_files(folder: Path, count: int = limits.AUDIT_FILES) -> list[Path]:
-    """Return the paths that the log's files may have, newest first."""
-    return [folder / (f"{FILE_NAME}.{number}" if number else FILE_NAME) for number in range(count)]
+def log_files(directory: Path, count: int = limits.AUDIT_FILES) -> list[Path]:
+    """Return the possible paths of the log files, newest first."""
+    return [directory / (f"{FILE_NAME}.{number}" if number else FILE_NAME) for number in range(count)]

@@ -1,8 +1,8 @@
-"""Search the audit logs of all masters and merge what they find, for /orchestr8/v1/audit.
+"""Search the audit logs of all masters and merge the results, for /orchestr8/v1/audit.
 
-Each master has recorded only the requests that it served. It reads its files from the end, a bounded amount for one
-request, and says how far back it came. The right to ask is ``list`` on ``auditentries`` of our own API group, in
-the whole cluster or in the namespace that is asked about.
+Each master logs only the requests that it served. It reads its files backwards, up to a byte limit per request, and
+reports how far back it got. The caller needs ``list`` permission on ``auditentries`` in the orchestr8 API group, either
+cluster-wide or in the queried namespace.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from orchestr8.master.protocols import MasterStreams
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 
 _SEARCH = "audit.search"
-_ANSWER_SECONDS = 10.0
-_PIECE_BYTES = 256 * limits.KIB
+_TIMEOUT_SECONDS = 10.0
+_CHUNK_BYTES = 256 * limits.KIB
 _SEARCHES = trio.CapacityLimiter(1)
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 _entries = msgspec.json.Decoder(AuditEntry)
 
 
 class AuditFilter(msgspec.Struct, frozen=True, kw_only=True):
-    """Say which entries are wanted. ``resource`` also finds its subresources, and may leave out the group."""
+    """Criteria for audit entries. ``resource`` also matches subresources and may omit the API group."""
 
     user: str = ""
     verb: str = ""
@@ -62,9 +62,10 @@ class AuditFilter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Findings(msgspec.Struct, frozen=True, kw_only=True):
-    """Hold what one master found, newest first.
+    """One master's search results, newest first.
 
-    There may be more before ``reached``. ``lost`` counts requests that it could not record in the time searched.
+    There may be more matches before ``reached``. ``lost`` counts the requests that the master failed to log during the
+    searched period.
     """
 
     entries: list[AuditEntry] = []
@@ -77,26 +78,26 @@ class _Lost(msgspec.Struct, frozen=True):
     lost: int
 
 
-def search(folder: Path, wanted: AuditFilter, at_most_bytes: int = limits.AUDIT_SEARCH_BYTES) -> Findings:
-    """Search one master's files. It blocks, and raises OSError."""
-    found: dict[str, AuditEntry] = {}  # by id, because a rotation during the search shows a file twice
+def search(directory: Path, criteria: AuditFilter, at_most_bytes: int = limits.AUDIT_SEARCH_BYTES) -> Findings:
+    """Search this master's log files. Blocks, and may raise OSError."""
+    found: dict[str, AuditEntry] = {}  # keyed by id: rotation during the search can show a file twice
     lost = searched_bytes = 0
-    texts = (wanted.user, wanted.verb, wanted.resource, wanted.namespace, wanted.name)
-    needle = msgspec.json.encode(max(texts, key=len))[1:-1]  # a line without it needs no decoding
-    for piece in _pieces_from_the_end(folder):
-        lines = piece.splitlines()
-        first = next(filter(None, map(_entry, lines)), None)
-        if first is not None and wanted.before is not None and first.time >= wanted.before:
+    texts = (criteria.user, criteria.verb, criteria.resource, criteria.namespace, criteria.name)
+    needle = msgspec.json.encode(max(texts, key=len))[1:-1]  # lines without this text are skipped without decoding
+    for chunk in _read_chunks_backwards(directory):
+        lines = chunk.splitlines()
+        first = next(filter(None, map(_parse_entry, lines)), None)
+        if first is not None and criteria.before is not None and first.time >= criteria.before:
             continue
         for line in reversed(lines):
             if line.startswith(b'{"lost"'):
-                lost += _lost(line)
-            elif needle in line and (entry := _entry(line)) is not None and wanted.accepts(entry):
-                if len(found) == wanted.limit:
+                lost += _parse_lost_count(line)
+            elif needle in line and (entry := _parse_entry(line)) is not None and criteria.accepts(entry):
+                if len(found) == criteria.limit:
                     return Findings(entries=[*found.values()], reached=min(e.time for e in found.values()), lost=lost)
                 found[entry.id] = entry
-        searched_bytes += len(piece)
-        if first is not None and wanted.since is not None and first.time < wanted.since:
+        searched_bytes += len(chunk)
+        if first is not None and criteria.since is not None and first.time < criteria.since:
             break
         if first is not None and searched_bytes >= at_most_bytes:
             return Findings(entries=[*found.values()], reached=first.time, lost=lost)
@@ -104,7 +105,7 @@ def search(folder: Path, wanted: AuditFilter, at_most_bytes: int = limits.AUDIT_
 
 
 def merge(findings: dict[str, Findings], limit: int) -> dict[str, Any]:
-    """Return the newest entries of all masters down to the time that all have reached, and where to go on. Pure."""
+    """Merge the results, back to the time that every master has reached, and say where to continue. Pure."""
     reached = max((each.reached for each in findings.values() if each.reached is not None), default=None)
     entries = [
         (entry, master)
@@ -123,67 +124,71 @@ def merge(findings: dict[str, Findings], limit: int) -> dict[str, Any]:
 
 
 class AuditSearch:
-    """Answer users and other masters. ``destination`` is the setting ``master.audit``."""
+    """Handler for audit searches by users and other masters. ``destination`` is the ``master.audit`` setting."""
 
-    def __init__(self, me: str, destination: str, folder: Path, others: MasterStreams) -> None:
+    def __init__(self, me: str, destination: str, directory: Path, others: MasterStreams) -> None:
         self._me = me
         self._destination = destination
-        self._folder = folder
+        self._directory = directory
         self._others = others
 
     async def answer(self, _deps: ApiDeps, call: Call) -> Response:
         if call.rest:
-            raise NotFound("the audit log has nothing below it: filter by the query")
+            raise NotFound("the audit log has no subpaths: filter it with query parameters")
         if call.request.method not in ("GET", "HEAD"):
-            raise HttpError(405, "MethodNotAllowed", "the audit log can only be read")
+            raise HttpError(405, "MethodNotAllowed", "the audit log is read-only")
         try:
-            wanted = msgspec.convert(
+            criteria = msgspec.convert(
                 {name: text for name, text in call.request.query if text}, AuditFilter, strict=False
             )
         except msgspec.ValidationError as error:
-            raise BadRequest(f"the query cannot be read: {error}") from error
-        call.require(Attributes("list", GROUP, "auditentries", namespace=wanted.namespace))
+            raise BadRequest(f"invalid query: {error}") from error
+        call.require(Attributes("list", GROUP, "auditentries", namespace=criteria.namespace))
         findings: dict[str, Findings] = {}
 
-        async def ask(master: str) -> None:
-            findings[master] = await (self._search_here(wanted) if master == self._me else self._ask(master, wanted))
+        async def search_master(master: str) -> None:
+            findings[master] = await (
+                self._search_local(criteria) if master == self._me else self._search_remote(master, criteria)
+            )
 
         async with trio.open_nursery() as nursery:
             for master in (self._me, *self._others.names()):
-                nursery.start_soon(ask, master)
-        return json_response(merge(findings, wanted.limit))
+                nursery.start_soon(search_master, master)
+        return json_response(merge(findings, criteria.limit))
 
     def service(self) -> RpcService:
         async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-            await stream.send(msgspec.json.encode(await self._search_here(msgspec.convert(params, AuditFilter))))
+            await stream.send(msgspec.json.encode(await self._search_local(msgspec.convert(params, AuditFilter))))
 
         return RpcService(streams={_SEARCH: serve}, roles=(MASTERS,))
 
-    async def _search_here(self, wanted: AuditFilter) -> Findings:
+    async def _search_local(self, criteria: AuditFilter) -> Findings:
         if self._destination == "off":
-            return Findings(problem="it records no requests: its setting master.audit is off")
+            return Findings(problem="audit logging is disabled (master.audit is off)")
         if self._destination == "journal":
-            return Findings(problem="it records in its journal: see `journalctl -u orchestr8-master` there")
+            return Findings(problem="it logs to the journal: run `journalctl -u orchestr8-master` on that host")
         try:
-            return await trio.to_thread.run_sync(search, self._folder, wanted, limiter=_SEARCHES)
+            return await trio.to_thread.run_sync(search, self._directory, criteria, limiter=_SEARCHES)
         except OSError as error:
-            return Findings(problem=f"its files cannot be read: {error.strerror}")
+            return Findings(problem=f"cannot read its log files: {error.strerror}")
 
-    async def _ask(self, master: str, wanted: AuditFilter) -> Findings:
-        with trio.move_on_after(_ANSWER_SECONDS):
+    async def _search_remote(self, master: str, criteria: AuditFilter) -> Findings:
+        with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
-                async with self._others.open_stream(master, _SEARCH, msgspec.to_builtins(wanted)) as stream:
+                async with self._others.open_stream(master, _SEARCH, msgspec.to_builtins(criteria)) as stream:
                     return msgspec.json.decode(await stream.receive(), type=Findings)
-            except Forbidden:  # how a peer refuses a method that it has never heard of
-                return Findings(problem="it runs an older version, which cannot be asked: read audit/audit.log there")
+            except Forbidden:  # peers reject unknown methods with Forbidden
+                return Findings(
+                    problem="it runs an older version without audit search: read audit/audit.log on that host"
+                )
             except Orchestr8Error:
-                pass  # it is down or cut off
-        return Findings(problem="it does not answer")
+                pass  # the master is down or partitioned
+        return Findings(problem="it is not responding")
 
 
-def _pieces_from_the_end(folder: Path) -> Iterator[bytes]:
-    """Yield whole lines, many at a time, from the end of the newest file to the beginning of the oldest."""
-    for path in log_files(folder):
+def _read_chunks_backwards(directory: Path) -> Iterator[bytes]:
+    """Yield chunks of complete lines, from the end of the newest file to the start of the oldest."""
+    for path in log_files(directory):
         try:
             file = path.open("rb")
         except FileNotFoundError:
@@ -191,22 +196,23 @@ def _pieces_from_the_end(folder: Path) -> Iterator[bytes]:
         with file:
             end = file.seek(0, 2)
             while end > 0:
-                start = file.seek(max(0, end - _PIECE_BYTES))
-                piece = file.read(end - start)
-                cut = piece.find(b"\n", 0, -1) + 1 if start else 0  # the rest of a line that begins in the next piece
-                yield piece[cut:]
+                start = file.seek(max(0, end - _CHUNK_BYTES))
+                chunk = file.read(end - start)
+                # skip the tail of a line that starts in the next chunk
+                cut = chunk.find(b"\n", 0, -1) + 1 if start else 0
+                yield chunk[cut:]
                 end = start + cut
 
 
-def _entry(line: bytes) -> AuditEntry | None:
-    """Return the entry in a line, or None for any other line, such as one that a power cut tore."""
+def _parse_entry(line: bytes) -> AuditEntry | None:
+    """Decode an entry. Return None for any other line, such as one truncated by a power failure."""
     try:
         return _entries.decode(line)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None
 
 
-def _lost(line: bytes) -> int:
+def _parse_lost_count(line: bytes) -> int:
     try:
         return msgspec.json.decode(line, type=_Lost).lost
     except (msgspec.MsgspecError, UnicodeDecodeError):

@@ -1,7 +1,7 @@
-"""Cut many items into batches that one transaction or message can carry. Pure.
+"""Split items into batches that fit in one transaction or message. Pure.
 
-Scheduler and node services make many small decisions: each is a ``TransactionStep``, and many of them travel in one
-transaction.
+The scheduler and the node services make many small decisions. Each is a ``TransactionStep``, and many steps are
+committed in one transaction.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from orchestr8.api.meta import Object
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Txn
 
 T = TypeVar("T")
-_STEP_BYTES = 512  # keys, revisions and framing, generously
+_STEP_BYTES = 512  # generous estimate for keys, revisions and framing
 
 
 class TransactionStep(msgspec.Struct, frozen=True):
-    """Holds the preconditions and the writes of one decision."""
+    """Preconditions and writes of one decision."""
 
     compares: tuple[Compare, ...]
     writes: tuple[Put | Delete, ...]
 
 
 def batches(items: Iterable[T], cost: Callable[[T], tuple[int, ...]], max_cost: tuple[int, ...]) -> Iterator[list[T]]:
-    """Yield the items in their order, in batches whose summed costs stay within ``max_cost``.
+    """Yield the items in order, in batches whose total cost is at most ``max_cost``.
 
-    An item that costs more by itself is a batch of its own.
+    An item that exceeds ``max_cost`` on its own gets its own batch.
     """
     batch: list[T] = []
     total = (0,) * len(max_cost)
     for item in items:
-        own = cost(item)
-        added = tuple(map(operator.add, total, own))
+        item_cost = cost(item)
+        added = tuple(map(operator.add, total, item_cost))
         if batch and any(map(operator.gt, added, max_cost)):
             yield batch
-            batch, added = [], own
+            batch, added = [], item_cost
         batch.append(item)
         total = added
     if batch:
@@ -48,14 +48,14 @@ def batches(items: Iterable[T], cost: Callable[[T], tuple[int, ...]], max_cost: 
 
 
 def step_batches(steps: Iterable[tuple[T, TransactionStep]]) -> Iterator[list[tuple[T, TransactionStep]]]:
-    """Yield steps, each with what it was made for, in batches that one transaction may carry."""
+    """Yield (item, step) pairs in batches that fit in one transaction."""
     return batches(
         steps, lambda each: (len(each[1].writes), _size_bytes(each[1])), (limits.TXN_WRITES, limits.TXN_BYTES)
     )
 
 
 def transaction(request_id: str, steps: Sequence[TransactionStep]) -> Txn:
-    """Combine steps that were decided on the same view into one transaction."""
+    """Combine steps that were computed from the same view into one transaction."""
     compares = {compare.key: compare for step in steps for compare in step.compares}
     return Txn(request_id, tuple(compares.values()), tuple(write for step in steps for write in step.writes))
 
@@ -65,12 +65,12 @@ def key_of(obj: Object) -> Key:
 
 
 def unchanged(obj: Object) -> Compare:
-    """Require that an object is still stored as it was read; one that was never stored must not exist."""
+    """Return the precondition that an object is unchanged since it was read, or absent if it was never stored."""
     return Compare(key_of(obj), int(obj.metadata.resource_version or ABSENT))
 
 
 def put(obj: Object) -> Put:
-    """Write an object under its own key."""
+    """Return the write that stores an object under its key."""
     return Put(key_of(obj), codec.encode(obj))
 
 

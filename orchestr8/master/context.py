@@ -1,4 +1,4 @@
-"""Declare what a master needs of its host: main.py gathers the real parts, simulations their own."""
+"""Host resources that a master depends on. main.py supplies the real ones; simulations supply fakes."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ from orchestr8.upgrade.inbox import HostEnd
 
 @dataclass(frozen=True, slots=True)
 class MasterContext:
-    """Holds what a master needs of its host. Simulation replaces every part.
+    """Host resources that a master depends on. Simulations replace all of them.
 
-    ``written_at``: when the log on the disk was written last, before this master started.
+    ``written_at`` is when the on-disk log was last written before this master started.
     """
 
     network: Network
@@ -36,16 +36,16 @@ class MasterContext:
     clock: Clock
     names: NameGenerator
     chance: random.Random
-    backups: BackupLocation | None = None  # None: this master keeps no backups
+    backups: BackupLocation | None = None  # None: backups are disabled
     written_at: dt.datetime | None = None
-    web: WebClient | None = None  # None: nobody outside is asked for certificates
-    audit: AuditLog | None = None  # None: no request is put on record
-    encryption: StateEncryption | None = None  # None: ``disk`` is in the clear
-    ping: Ping | None = None  # None: silent nodes' hosts are not probed
+    web: WebClient | None = None  # None: no ACME certificates are requested
+    audit: AuditLog | None = None  # None: audit logging is disabled
+    encryption: StateEncryption | None = None  # None: ``disk`` is unencrypted
+    ping: Ping | None = None  # None: the hosts of unresponsive nodes are not pinged
     knock: PortProbe | None = None  # None: the other masters' API ports are not probed
-    instruments: Instruments | None = None  # None: no host is checked for `orchestr8 doctor`
-    key_folder: KeyFolder | None = None  # None: new CAs and revocations are only in memory
-    inbox: HostEnd | None = None  # None: this master takes no part in `orchestr8 upgrade`
-    read_commit: ReadCommit | None = None  # None: no git source is run
-    deliver: Deliver | None = None  # None: nobody is notified of problems
-    history: EncryptedDisk | None = None  # None: the history reaches only as far back as watches do
+    instruments: Instruments | None = None  # None: no host checks for `orchestr8 doctor`
+    key_folder: KeyFolder | None = None  # None: new CAs and revocations are kept only in memory
+    inbox: HostEnd | None = None  # None: this master does not take part in `orchestr8 upgrade`
+    read_commit: ReadCommit | None = None  # None: git sources are not synced
+    deliver: Deliver | None = None  # None: no notifications are sent
+    history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window

@@ -1,7 +1,7 @@
-"""Plan the Service ``kube-dns`` in kube-system, by which programs find the cluster's DNS. Pure.
+"""Plan the ``kube-dns`` Service in kube-system, which programs use to find the cluster DNS. Pure.
 
-It has neither selector nor endpoints: each node leads its address to its own DNS server. A Service of this name that
-exists is left alone, so users can give it a selector or have their own.
+The Service has no selector or endpoints: each node redirects its IP address to the node's own DNS server. An existing
+Service with this name is left unchanged, so users can add a selector or supply their own.
 
 Source: Kubernetes, "Debugging DNS Resolution", "Service ClusterIP allocation".
 """
@@ -19,11 +19,11 @@ from orchestr8.master import settings
 from orchestr8.store.plan import Create
 from orchestr8.store.view import View
 
-_USUAL_OFFSET = 10  # where installers put it, and so where manifests expect it
+_USUAL_OFFSET = 10  # the conventional address, which manifests expect
 
 
 def missing_dns_service(view: View, service_cidr: str) -> Iterator[Create]:
-    """Yield the Service if it is missing. Without the usual address, the address controller gives it any."""
+    """Yield the Service if it is missing. If the conventional IP is taken, the address controller allocates another."""
     namespace, name = DNS_SERVICE
     if view.get(Service, namespace, name) is not None or view.get(Namespace, "", namespace) is None:
         return

@@ -1,6 +1,6 @@
-"""Have every host of the cluster check itself and the ways to the others, for `orchestr8 doctor --all`.
+"""Run host and connectivity checks on every host, for `orchestr8 doctor --all`.
 
-The hosts are asked over the connections that the cluster has anyway, so this needs no quorum.
+The requests use the cluster's existing connections, so they work without a quorum.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from orchestr8.raft.membership.members import INVITED
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import RpcService
 
-_OWN_SECONDS = 45.0
+_LOCAL_TIMEOUT_SECONDS = 45.0
 
 
 class ClusterDoctor:
-    """Checks this master's host for others, and all hosts for a client."""
+    """Runner of checks: on this master's host for other masters, and on all hosts for a client."""
 
     def __init__(
         self, store: ReplicatedStore, sessions: WorkerSessions, clock: Clock, instruments: Instruments, api_port: int
@@ -44,21 +44,21 @@ class ClusterDoctor:
         return exchange.check_service(self._clock, self._examine)
 
     async def check_all(self, status: Callable[[], Awaitable[Any]]) -> DoctorReport:
-        """Return the report, with the problems of ``status``. Raises TooManyRequests while another one is made."""
+        """Return the report, including the problems in ``status``. Raises TooManyRequests if a check is in progress."""
         if self._round.locked():
-            raise TooManyRequests("this master is checking all hosts for somebody else")
+            raise TooManyRequests("this master is already checking all hosts for another client")
         async with self._round:
-            answers = await self._ask_all()
+            answers = await self._check_hosts()
         known = msgspec.convert((await status())["problems"], list[Problem])
         return doctor_report(answers, self._ports(), known)
 
-    async def _ask_all(self) -> list[HostAnswer]:
+    async def _check_hosts(self) -> list[HostAnswer]:
         answers: list[HostAnswer] = []
 
         async def ask(role: str, name: str) -> None:
             if (role, name) == ("master", self._store.node_id):
                 found = None
-                with trio.move_on_after(_OWN_SECONDS):
+                with trio.move_on_after(_LOCAL_TIMEOUT_SECONDS):
                     found = await self._examine()
                 answers.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
                 return
@@ -77,14 +77,14 @@ class ClusterDoctor:
         return await self._instruments.examine((each.address, each.port) for each in others)
 
     def _masters(self) -> dict[str, str]:
-        """Return the addresses of the masters that have come."""
+        """Return the addresses of the masters that have joined."""
         members = sorted(self._store.members().members.items())
         return {name: member.address for name, member in members if member.id != INVITED}
 
     def _ports(self) -> list[PortOfHost]:
-        of_masters = (
+        master_ports = (
             port
             for name, address in self._masters().items()
             for port in (ports.api_port(name, address, self._api_port), ports.rpc_port(name, address))
         )
-        return [*of_masters, *filter(None, map(ports.kubelet_port, self._store.view().list(Node)))]
+        return [*master_ports, *filter(None, map(ports.kubelet_port, self._store.view().list(Node)))]

@@ -1,8 +1,8 @@
-"""Keep this master's state on disk encrypted under the key generation that ClusterSettings ask for.
+"""Keep this master's on-disk state encrypted with the key generation that ClusterSettings specifies.
 
-Each master has keys of its own; the settings name the generation that all shall have. A master goes on serving while
-its files are rewritten under the new key, and a start in between finishes that. What an older version wrote stays in
-the clear as long as an upgrade can be taken back, since that version could not read it.
+Each master has its own keys; the settings only name the generation. A master keeps serving while its files are
+re-encrypted, and resumes the work after a restart. Files written by an older version stay unencrypted while the upgrade
+can still be rolled back, because that version could not read them otherwise.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from orchestr8.store.view import View
 from orchestr8.wakeup import next_tick
 
 ENCRYPTION_METHOD = "master.encryption"
-_LOOK_SECONDS = 2.0
-_PAUSE_SECONDS = 30.0  # after a failure, such as a full disk
+_POLL_SECONDS = 2.0
+_RETRY_SECONDS = 30.0  # delay after a failure, such as a full disk
 
-Reencrypt = Callable[[], Awaitable[None]]  # puts files under the newest key, or raises OSError
+Reencrypt = Callable[[], Awaitable[None]]  # re-encrypts files with the newest key; may raise OSError
 
 
 class EncryptionAnswer(msgspec.Struct, frozen=True):
-    """Holds the answer to ``master.encryption``; see Encryption.generation."""
+    """Response to ``master.encryption``; see StateEncryption.generation."""
 
     master: str
     generation: int
 
 
 class JournalStore(Protocol):
-    """Begins a new journal segment, as ReplicatedStore does."""
+    """The part of ReplicatedStore that starts a new journal segment."""
 
     def view(self) -> View: ...
 
@@ -46,32 +46,34 @@ class JournalStore(Protocol):
 
 
 class StateEncryption:
-    """Rewrites files that have no key or an older one. ``disk`` keeps the files of ``keys``."""
+    """Re-encryption of files that are unencrypted or use an old key. ``disk`` is encrypted with ``keys``."""
 
     def __init__(self, disk: EncryptedDisk, keys: EncryptionKeys) -> None:
         self._disk = disk
         self._keys = keys
-        self.generation = 0  # all on the disk has a key at least as new; 0: some of it is in the clear
+        self.generation = 0  # every file uses this key generation or a newer one; 0 if some are unencrypted
 
     async def run(self, store: JournalStore, *other_files: Reencrypt) -> None:
-        """Keep all files under the wanted key; never returns. ``other_files`` are those of others who use the keys."""
-        began = trio.current_time()
+        """Keep all files encrypted with the desired key, forever. ``other_files`` covers other users of the keys."""
+        started = trio.current_time()
         while True:
-            wanted = generation_due(self._keys.generation, wanted_generation(store.view()), trio.current_time() - began)
+            wanted = generation_due(
+                self._keys.generation, wanted_generation(store.view()), trio.current_time() - started
+            )
             if self.generation == wanted:
-                await trio.sleep_until(next_tick(_LOOK_SECONDS))
+                await trio.sleep_until(next_tick(_POLL_SECONDS))
                 continue
             try:
-                if await self._reach(wanted, store, other_files):
+                if await self._rotate_to(wanted, store, other_files):
                     self.generation = wanted
-                    get_logger().info("the state on this disk is encrypted", generation=wanted)
+                    get_logger().info("on-disk state is encrypted", generation=wanted)
                 else:
-                    await trio.sleep(_LOOK_SECONDS)
+                    await trio.sleep(_POLL_SECONDS)
             except (OSError, CorruptState) as error:
-                get_logger().error("the state on this disk cannot be encrypted anew", why=str(error))
-                await trio.sleep(_PAUSE_SECONDS)
+                get_logger().error("cannot re-encrypt the on-disk state", why=str(error))
+                await trio.sleep(_RETRY_SECONDS)
 
-    async def _reach(self, generation: int, store: JournalStore, other_files: Iterable[Reencrypt]) -> bool:
+    async def _rotate_to(self, generation: int, store: JournalStore, other_files: Iterable[Reencrypt]) -> bool:
         await trio.to_thread.run_sync(self._keys.ensure_generation, generation)
         if await self._disk.outdated():
             await store.begin_segment()
@@ -83,15 +85,15 @@ class StateEncryption:
         return done
 
     def service(self, me: str) -> RpcService:
-        async def show(_peer: RpcPeer, _params: Any) -> Any:
+        async def handle(_peer: RpcPeer, _params: Any) -> Any:
             return msgspec.to_builtins(EncryptionAnswer(me, self.generation))
 
-        return RpcService({ENCRYPTION_METHOD: show}, roles=(MASTERS,))
+        return RpcService({ENCRYPTION_METHOD: handle}, roles=(MASTERS,))
 
     async def status(self, me: str, view: View, ask_masters: Callable[[str], Awaitable[list[Any]]]) -> dict[str, Any]:
-        """Return what ``status_json`` says of all masters. ``ask_masters``: as WorkerSessions.ask_masters."""
-        shown = [msgspec.convert(answer, EncryptionAnswer) for answer in await ask_masters(ENCRYPTION_METHOD)]
-        generations = {me: self.generation, **{each.master: each.generation for each in shown}}
+        """Return ``status_json`` for all masters. For ``ask_masters``, see WorkerSessions.ask_masters."""
+        responses = [msgspec.convert(answer, EncryptionAnswer) for answer in await ask_masters(ENCRYPTION_METHOD)]
+        generations = {me: self.generation, **{each.master: each.generation for each in responses}}
         return status_json(wanted_generation(view), dict(sorted(generations.items())))
 
 
@@ -100,9 +102,9 @@ def wanted_generation(view: View) -> int:
 
 
 def generation_due(own: int, wanted: int, up_seconds: float) -> int:
-    """Return the key generation that this master's files shall have now.
+    """Return the key generation that this master's files should use now.
 
-    0: they stay in the clear, as an older version left them.
+    0 means that files left by an older version stay unencrypted.
     """
     if own == 0 and wanted == FIRST and up_seconds < limits.LEVEL_SETTLE_SECONDS:
         return 0
@@ -110,15 +112,15 @@ def generation_due(own: int, wanted: int, up_seconds: float) -> int:
 
 
 def status_json(wanted: int, reached: Mapping[str, int]) -> dict[str, Any]:
-    """Describe the encryption for `orchestr8 status`, JSON-able. Pure.
+    """Describe the encryption state for `orchestr8 status`, as JSON-compatible data. Pure.
 
-    ``reached``: the generation of each master that answered.
+    ``reached`` holds the key generation of each master that responded.
     """
-    clear = [name for name, generation in reached.items() if generation == 0]
+    unencrypted = [name for name, generation in reached.items() if generation == 0]
     behind = [name for name, generation in reached.items() if 0 < generation < wanted]
     line = f"encrypted, key {max(wanted, *reached.values())}"
     if behind:
-        line = f"encrypted; {', '.join(behind)} not yet under key {wanted}"
-    if clear:
-        line = f"in the clear on {', '.join(clear)}, until the upgrade cannot be taken back any more (ten minutes)"
+        line = f"encrypted; {', '.join(behind)} not yet using key {wanted}"
+    if unencrypted:
+        line = f"unencrypted on {', '.join(unencrypted)} until the upgrade can no longer be rolled back (ten minutes)"
     return {"keyGeneration": wanted, "masters": dict(reached), "line": line}

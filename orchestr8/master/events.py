@@ -1,6 +1,6 @@
-"""Record Events: what users read with ``describe``, from scheduler, controllers and nodes. Pure.
+"""Record the Events of the scheduler, controllers and nodes, which users see with ``describe``. Pure.
 
-The same event again does not make a second object: its name is a digest of what it says, and the count grows.
+An Event's name is a hash of its content, so a repeated event increments the count instead of creating a second object.
 
 Source: Kubernetes, Event v1 (involvedObject, count, firstTimestamp, lastTimestamp).
 """
@@ -25,15 +25,15 @@ from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 
-MESSAGE_CHARS = 1_024  # Kubernetes' bound on an event's message
-# Where one controller of ours does the work of two in Kubernetes: (controller, kind) to the name of the other one.
+MESSAGE_CHARS = 1_024  # Kubernetes' limit on the length of an event message
+# Where one of our controllers replaces two in Kubernetes, maps (controller, kind) to the second controller's name.
 _COMPONENTS = {("replicaset-controller", "ReplicationController"): "replication-controller"}
 
 
 class EventSubject(msgspec.Struct, frozen=True, rename="camel"):
-    """Refers to the object of an event, spelled as in an ObjectReference.
+    """The object that an event is about, with the field names of an ObjectReference.
 
-    ``field_path``: ``spec.containers{web}``, or empty.
+    ``field_path`` is empty or a path such as ``spec.containers{web}``.
     """
 
     kind: str
@@ -45,7 +45,7 @@ class EventSubject(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class EventReport(msgspec.Struct, frozen=True):
-    """Holds what an event says."""
+    """Content of an event."""
 
     regarding: EventSubject
     type: str
@@ -53,38 +53,38 @@ class EventReport(msgspec.Struct, frozen=True):
     message: str
 
 
-def event_name(said: EventReport, component: str, host: str) -> str:
-    """Return the name of the Event that says this; the same text gives the same name."""
-    regarding, message = said.regarding, said.message[:MESSAGE_CHARS]
+def event_name(report: EventReport, component: str, host: str) -> str:
+    """Return the name of the Event for this report. Identical reports get the same name."""
+    regarding, message = report.regarding, report.message[:MESSAGE_CHARS]
     digest = hashlib.blake2b(
-        "\0".join((regarding.uid, regarding.field_path, said.type, said.reason, message, component, host)).encode(),
+        "\0".join((regarding.uid, regarding.field_path, report.type, report.reason, message, component, host)).encode(),
         digest_size=8,
     ).hexdigest()
     return f"{regarding.name[:236]}.{digest}"
 
 
 def event_write(
-    view: View, said: EventReport, *, component: str, host: str, now: dt.datetime, uid: str
+    view: View, report: EventReport, *, component: str, host: str, now: dt.datetime, uid: str
 ) -> TransactionStep | None:
-    """Return the write of a new Event with ``uid``, or of one more count of a known one.
+    """Return the step that creates the Event with ``uid``, or increments its count if it exists.
 
-    None when the namespace is being deleted or gone: nothing would keep the event.
+    Return None if the namespace is missing or being deleted.
     """
-    regarding = said.regarding
+    regarding = report.regarding
     namespace = regarding.namespace or "default"
     stored_namespace = view.get(Namespace, "", namespace)
     if stored_namespace is None or stored_namespace.metadata.deletion_timestamp is not None:
         return None
-    message = said.message[:MESSAGE_CHARS]
-    name = event_name(said, component, host)
+    message = report.message[:MESSAGE_CHARS]
+    name = event_name(report, component, host)
     key = Key("Event", namespace, name)
-    moment = to_seconds(now)
-    known = view.get(Event, namespace, name)
-    if known is not None:
-        counted = msgspec.structs.replace(known, count=(known.count or 1) + 1, last_timestamp=moment)
-        return TransactionStep((unchanged(known),), (put(counted),))
+    timestamp = to_seconds(now)
+    existing = view.get(Event, namespace, name)
+    if existing is not None:
+        counted = msgspec.structs.replace(existing, count=(existing.count or 1) + 1, last_timestamp=timestamp)
+        return TransactionStep((unchanged(existing),), (put(counted),))
     event = Event(
-        metadata=ObjectMeta(name=name, namespace=namespace, uid=uid, creation_timestamp=moment),
+        metadata=ObjectMeta(name=name, namespace=namespace, uid=uid, creation_timestamp=timestamp),
         involved_object=ObjectReference(
             api_version=regarding.api_version,
             kind=regarding.kind,
@@ -93,13 +93,13 @@ def event_write(
             uid=regarding.uid or None,
             field_path=regarding.field_path or None,
         ),
-        type=said.type,
-        reason=said.reason,
+        type=report.type,
+        reason=report.reason,
         message=message,
         count=1,
-        event_time=moment,  # clients of events.k8s.io refuse an event without
-        first_timestamp=moment,
-        last_timestamp=moment,
+        event_time=timestamp,  # events.k8s.io clients reject an event without it
+        first_timestamp=timestamp,
+        last_timestamp=timestamp,
         source=EventSource(component=component, host=host or None),
         reporting_component=component,
         reporting_instance=host,
@@ -108,9 +108,9 @@ def event_write(
 
 
 def record_events(view: View, notes: Iterable[tuple[str, PlannedEvent]], now: datetime, names: NameGenerator) -> Txn:
-    """Return one transaction for all notes: (name of the controller, note).
+    """Return one transaction that records all ``notes``, given as (controller name, event) pairs.
 
-    It has no writes when none counts. A note that comes twice before it is written counts once.
+    The transaction is empty if there is nothing to record. Duplicates within ``notes`` are counted once.
     """
     steps: dict[Key, TransactionStep] = {}
     for controller, note in notes:

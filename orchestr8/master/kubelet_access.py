@@ -1,4 +1,4 @@
-"""Serve what a node needs to offer the kubelet's API on its own port: a certificate, and who may ask for what.
+"""RPC methods that a node needs to serve the kubelet API: certificate issuance and client authorization.
 
     kubelet.certificate   {csr_pem}                                            -> {certificate_pem, ca_pem}
     kubelet.authorize     {path, authorization, certificate}                   -> {}, Unauthenticated or Forbidden
@@ -26,7 +26,7 @@ from orchestr8.master.nodes.sessions import node_name
 from orchestr8.pki import certificates
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 
-# The subresources of a Node of which one must be allowed; every other path needs nodes/proxy.
+# For each path, the Node subresources that grant access (any one is enough). Other paths require nodes/proxy.
 _SUBRESOURCES = {
     "/healthz": ("healthz", "proxy"),
     "/logs": ("log",),
@@ -41,7 +41,7 @@ class _CertificateParams(msgspec.Struct, frozen=True):
 
 
 class _AuthorizeParams(msgspec.Struct, frozen=True):
-    """Hold the first part of the path, the client's Authorization header, and what its certificate says."""
+    """The first path segment, and the client's Authorization header and certificate details."""
 
     path: str
     authorization: str = ""
@@ -49,7 +49,7 @@ class _AuthorizeParams(msgspec.Struct, frozen=True):
 
 
 def kubelet_access_service(deps: ApiDeps) -> RpcService:
-    """Return the two methods; a node can only ask about itself."""
+    """Return the RPC service. A node can only make requests about itself."""
 
     async def certificate(peer: RpcPeer, params: Any) -> dict[str, bytes]:
         node = deps.store.view().get(Node, "", node_name(peer))
@@ -63,11 +63,11 @@ def kubelet_access_service(deps: ApiDeps) -> RpcService:
         return {"certificate_pem": signed, "ca_pem": deps.trust.authorities.bundle_pem}
 
     async def authorize(peer: RpcPeer, params: Any) -> dict[str, Any]:
-        node, asked = node_name(peer), msgspec.convert(params, _AuthorizeParams)
+        node, query = node_name(peer), msgspec.convert(params, _AuthorizeParams)
         await deps.store.read_barrier()
-        request = Request("GET", "", headers={"authorization": asked.authorization}, certificate=asked.certificate)
+        request = Request("GET", "", headers={"authorization": query.authorization}, certificate=query.certificate)
         identity, view = authenticate(request, deps.verifier, deps.is_master, deps.trust), deps.store.view()
-        subresources = _SUBRESOURCES.get(asked.path, ("proxy",))
+        subresources = _SUBRESOURCES.get(query.path, ("proxy",))
         if not any(
             is_allowed(identity, Attributes("get", "", "nodes", each, name=node), view) for each in subresources
         ):
@@ -79,16 +79,16 @@ def kubelet_access_service(deps: ApiDeps) -> RpcService:
 
 
 def server_names(node: Node, source: str, reserved: Collection[str]) -> tuple[str, ...]:
-    """Return what the node's certificate may name, so that it cannot pose as a master or as another host.
+    """Return the names allowed in the node's certificate, so that it cannot impersonate a master or another host.
 
-    A node says its addresses itself. So only the one counts that its connection comes from, ``source``; all count for
-    a node on this master's own host. ``reserved`` are the names under which masters serve.
+    Node addresses are self-reported, so only the source address of the connection (``source``) is trusted. All
+    addresses are trusted for a node on this master's own host. ``reserved`` holds the names that masters use.
     """
     name = node.metadata.name
     if _is_address(source) and ipaddress.ip_address(source).is_loopback:
         return (*node.internal_addresses, name)
-    proven = tuple(each for each in node.internal_addresses if each == source)
-    return proven if name in reserved or _is_address(name) else (*proven, name)
+    verified = tuple(each for each in node.internal_addresses if each == source)
+    return verified if name in reserved or _is_address(name) else (*verified, name)
 
 
 def _is_address(text: str) -> bool:

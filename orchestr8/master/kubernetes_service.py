@@ -1,7 +1,7 @@
-"""Maintain the Service ``kubernetes`` in namespace default: how pods find the masters' API, by name and by address.
+"""Maintain the ``kubernetes`` Service in the default namespace, through which pods reach the API server.
 
-Its address is the first of the service range, which masters have in their certificates. Its endpoints are the masters
-that the leader reaches. What users change of the Service stays as they want it; what they delete comes back.
+Its IP is the first address of the Service CIDR, which is included in the masters' certificates. Its endpoints are the
+masters that the leader can reach. User changes to the Service are preserved, and deleted objects are re-created.
 
 Source: Kubernetes, "Accessing the Kubernetes API from a Pod".
 """
@@ -46,7 +46,7 @@ from orchestr8.store.view import View
 from orchestr8.wakeup import next_tick
 
 NAMESPACE, NAME = "default", "kubernetes"
-_LOOK_SECONDS = 2.0
+_POLL_SECONDS = 2.0
 _PORT = 443
 _LABELS = {"component": "apiserver", "provider": "kubernetes"}
 
@@ -54,31 +54,32 @@ _log = structlog.get_logger("orchestr8.master")
 
 
 def api_server_names(service_cidr: str) -> tuple[str, ...]:
-    """Return the names and the address by which pods reach the masters: their certificates must contain them."""
+    """Return the names and IP address that pods use to reach the API server. Master certificates must include them."""
     names = (NAME, f"{NAME}.{NAMESPACE}", f"{NAME}.{NAMESPACE}.svc", f"{NAME}.{NAMESPACE}.svc.cluster.local")
     return (_address(service_cidr), *names)
 
 
 def decide(view: View, masters: Iterable[str], api_port: int, service_cidr: str) -> Plan:
-    """Plan the Service and its endpoints, and the other Service that every cluster has.
+    """Plan the Service, its endpoints and the ``kube-dns`` Service.
 
-    ``masters``: ``host:port`` of each that is reached; one whose host is no address that pods reach is left out.
+    ``masters`` holds the ``host:port`` of each reachable master. Hosts that are not non-loopback IPv4 addresses are
+    skipped.
     """
     writes: list[Write] = []
     if view.get(Service, NAMESPACE, NAME) is None:
         writes.append(Create(_service(api_port, service_cidr)))
     addresses = sorted(set(_addresses(masters)))
     endpoints, endpoint_slice = _endpoints(addresses, api_port), _slice(addresses, api_port)
-    writes += _kept(view, endpoint_slice, endpoints=endpoint_slice.endpoints, ports=endpoint_slice.ports)
-    writes += _kept(view, endpoints, subsets=endpoints.subsets)
+    writes += _create_or_update(view, endpoint_slice, endpoints=endpoint_slice.endpoints, ports=endpoint_slice.ports)
+    writes += _create_or_update(view, endpoints, subsets=endpoints.subsets)
     return Plan((*writes, *missing_dns_service(view, service_cidr)))
 
 
-def _kept(view: View, wanted: Endpoints | EndpointSlice, **fields: Any) -> Iterator[Write]:
-    """Create the object if it does not exist; otherwise update only these fields, the others are the user's."""
-    stored = view.get(type(wanted), NAMESPACE, NAME)
+def _create_or_update(view: View, desired: Endpoints | EndpointSlice, **fields: Any) -> Iterator[Write]:
+    """Create the object if it is missing. Otherwise update only ``fields``; the rest belongs to the user."""
+    stored = view.get(type(desired), NAMESPACE, NAME)
     if stored is None:
-        yield Create(wanted)
+        yield Create(desired)
     elif (changed := msgspec.structs.replace(stored, **fields)) != stored:
         yield Update(changed)
 
@@ -92,8 +93,8 @@ async def maintain_kubernetes_service(
     api_port: int,
     service_cidr: str,
 ) -> None:
-    """Maintain the Service during one term of leadership, until cancelled. Writes only when something changed."""
-    settled: tuple[int, list[str]] | None = None  # the revision and the masters for which nothing was to be done
+    """Maintain the Service for one leadership term, until cancelled. Writes only if something changed."""
+    settled: tuple[int, list[str]] | None = None  # revision and masters of the last check that found nothing to do
     while True:
         known, reached = store.members().members, {store.node_id, *store.connected}
         masters = [member.address for name, member in known.items() if name in reached]
@@ -105,8 +106,8 @@ async def maintain_kubernetes_service(
                 for txn in transactions(view, Key("Service", NAMESPACE, NAME), plan, clock.now(), names):
                     await leadership.propose(txn)
             except Orchestr8Error as error:
-                _log.info("the Service of the masters is not written yet", why=error.message)
-        await trio.sleep_until(next_tick(_LOOK_SECONDS))
+                _log.info("cannot write the kubernetes Service; will retry", why=error.message)
+        await trio.sleep_until(next_tick(_POLL_SECONDS))
 
 
 def _addresses(masters: Iterable[str]) -> Iterator[str]:

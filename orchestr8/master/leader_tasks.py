@@ -37,7 +37,7 @@ def leader_tasks(
     nodes: NodeService,
     deps: ApiDeps,
 ) -> Callable[[Leadership], Awaitable[None]]:
-    """Return what runs them for as long as one leadership lasts."""
+    """Return the function that runs the leader's tasks for one leadership term."""
     ranges = ControllerSettings(
         cluster_cidr=settings.network.cluster_cidr,
         service_cidr=settings.network.service_cidr,
@@ -46,7 +46,7 @@ def leader_tasks(
         trust=keeper.trust,
     )
 
-    own_service = functools.partial(
+    maintain_service = functools.partial(
         maintain_kubernetes_service, api_port=settings.master.api_port, service_cidr=settings.network.service_cidr
     )
 
@@ -62,16 +62,16 @@ def leader_tasks(
             nursery.start_soon(run_rotations, keeper, nodes.workers)
             nursery.start_soon(run_migrations, leadership, deps)
             if context.read_commit is not None:
-                inside = (ranges.cluster_cidr, ranges.service_cidr)
-                nursery.start_soon(run_sources, leadership, deps, context.read_commit, inside)
-            nursery.start_soon(own_service, leadership, store, context.clock, context.names)
+                internal_cidrs = (ranges.cluster_cidr, ranges.service_cidr)
+                nursery.start_soon(run_sources, leadership, deps, context.read_commit, internal_cidrs)
+            nursery.start_soon(maintain_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:
-                hosts = opinion = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.chance)
-                nursery.start_soon(opinion.run)
-            entry = functools.partial(admit_pods, deps)
+                hosts = prober = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.chance)
+                nursery.start_soon(prober.run)
+            admit = functools.partial(admit_pods, deps)
             await run_controllers(
-                leadership, store, context.clock, context.names, nodes.heartbeats, ranges, entry, hosts
+                leadership, store, context.clock, context.names, nodes.heartbeats, ranges, admit, hosts
             )
 
     return lead

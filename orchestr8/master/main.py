@@ -1,8 +1,8 @@
-"""Run a master: read ``serve_master`` top to bottom.
+"""Entry point of a master. Read ``serve_master`` from top to bottom for an overview.
 
-``run_master`` gathers what a master needs of the host (certificates, TLS, disk, time, randomness). ``serve_master`` is
-the same task tree in production and in simulation. Both end when the service is asked to stop, after leadership was
-transferred and requests under way were answered. Anything unexpected leaves as an error and ends the process.
+``run_master`` sets up the host resources (certificates, TLS, disk, clock, randomness). ``serve_master`` runs the same
+task tree in production and in simulation. When the service is stopped, both return after leadership has been
+transferred and in-flight requests have completed. Any unexpected error propagates and terminates the process.
 """
 
 from __future__ import annotations
@@ -84,12 +84,12 @@ from orchestr8.upgrade.inbox import Inbox, host_service
 from orchestr8.upgrade.messages import MASTER
 from orchestr8.wakeup import next_tick
 
-_QUORUM_PATIENCE_SECONDS = 10.0  # how long readiness waits for the others; a first master must not wait for ever
+_QUORUM_WAIT_SECONDS = 10.0  # how long readiness waits for a quorum; the first master must not wait forever
 _STATUS_LINE_SECONDS = 5.0
 
 
 class ServeApi(Protocol):
-    """Serves the API until ``stopping``; reports as started when it listens."""
+    """Function that serves the API until ``stopping`` is set, and reports started once it is listening."""
 
     def __call__(
         self, deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]
@@ -97,11 +97,11 @@ class ServeApi(Protocol):
 
 
 async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
-    """Run a master on this host until ``lifetime`` stops it. Raises ConfigError if it was never set up."""
+    """Run a master on this host until ``lifetime`` stops it. Raises ConfigError if the host was never set up."""
     clock, chance = Clock(), random.SystemRandom()
-    folder = Path(settings.master.data_dir)
+    data_dir = Path(settings.master.data_dir)
     addresses = (settings.master.address, settings.master.name, *api_server_names(settings.network.service_cidr))
-    tls = await trio.to_thread.run_sync(MasterTls, folder / "pki", settings.master.name, addresses, clock)
+    tls = await trio.to_thread.run_sync(MasterTls, data_dir / "pki", settings.master.name, addresses, clock)
 
     async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
         await serve_api(
@@ -109,14 +109,14 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
         )
 
     backup_location = BackupLocation.from_settings(settings)
-    audit = open_log(settings.master.audit, folder / "audit")
+    audit = open_log(settings.master.audit, data_dir / "audit")
 
     async def run_once() -> None:
-        written_at = await trio.to_thread.run_sync(last_written, folder / "raft")
-        keys = await trio.to_thread.run_sync(EncryptionKeys, folder / "pki", chance)
+        written_at = await trio.to_thread.run_sync(last_written, data_dir / "raft")
+        keys = await trio.to_thread.run_sync(EncryptionKeys, data_dir / "pki", chance)
         if written_at is None:
             await trio.to_thread.run_sync(keys.ensure_generation, FIRST)
-        async with FolderDisk(folder / "raft") as plain, FolderDisk(folder / "history") as history:
+        async with FolderDisk(data_dir / "raft") as plain, FolderDisk(data_dir / "history") as history:
             disk = EncryptedDisk(plain, keys)
             encryption = StateEncryption(disk, keys)
             context = MasterContext(
@@ -141,7 +141,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
-    with exclusive_state(folder):
+    with exclusive_state(data_dir):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(tls.renew_when_due, chance)
             await run_and_reopen(run_once)
@@ -154,23 +154,23 @@ async def serve_master(
     """Run the task tree of a master."""
     me = settings.master.name
     members = {**settings.members, me: own_rpc_address(settings)}
-    offered = RpcService()
+    rpc_service = RpcService()
     raft_settings = RaftSettings(node_id=me, members=members)
     async with open_store(
-        raft_settings, context.network, context.disk, context.chance, offered, context.clock
+        raft_settings, context.network, context.disk, context.chance, rpc_service, context.clock
     ) as store:
         nodes = NodeService(
             store,
             me=me,
             members=members,
-            dial=lambda address: connect(context.network, address, offered),
+            dial=lambda address: connect(context.network, address, rpc_service),
             clock=context.clock,
             names=context.names,
             chance=context.chance,
             service_cidr=settings.network.service_cidr,
         )
         tokens = BootstrapTokens(Path(settings.master.data_dir) / "bootstrap-tokens")
-        backups = _backups(context, trust, store, me, offered)
+        backups = _backups(context, trust, store, me, rpc_service)
         recovery_key = backups.keeper.key_sync.text if backups is not None else str
         masters = MasterMembership(
             store, lambda: status.with_disk_age(store.status(), context.written_at, context.clock.now())
@@ -179,37 +179,37 @@ async def serve_master(
             trust, masters, store, context.clock, context.names, tokens, recovery_key
         )
         clocks = ClockChecks(me, context.clock, nodes.workers.ask_masters)
-        offered.include(nodes.service)
-        offered.include(certificate_service.service())
-        offered.include(clocks.service())
+        rpc_service.include(nodes.service)
+        rpc_service.include(certificate_service.service())
+        rpc_service.include(clocks.service())
         if context.encryption is not None:
-            offered.include(context.encryption.service(me))
-        offered.include(NodeTokenService(store, trust, context.clock, context.names).service)
-        offered.include(PodCertificateService(store, context.clock, context.names).service)
-        offered.include(mirror_pod_service(store, context.clock, context.names))
+            rpc_service.include(context.encryption.service(me))
+        rpc_service.include(NodeTokenService(store, trust, context.clock, context.names).service)
+        rpc_service.include(PodCertificateService(store, context.clock, context.names).service)
+        rpc_service.include(mirror_pod_service(store, context.clock, context.names))
         keeper = TrustKeeper(trust, store, nodes.workers, context.key_folder, context.clock, context.names)
-        offered.include(keeper.service())
-        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups, offered)
+        rpc_service.include(keeper.service())
+        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups, rpc_service)
         if context.instruments is not None:
             doctor = ClusterDoctor(store, nodes.workers, context.clock, context.instruments, settings.master.api_port)
-            offered.include(doctor.service())
+            rpc_service.include(doctor.service())
             deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
-        offered.include(kubelet_access_service(deps))
+        rpc_service.include(kubelet_access_service(deps))
         server = f"https://{host_port(settings.master.address, settings.master.api_port)}"
         sessions = BrowserSessions(deps, server, context.chance, nodes.workers.ask_masters)
-        offered.include(sessions.service())
+        rpc_service.include(sessions.service())
         deps = replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page)
         history = History(store, context.clock, context.history)
         others = MasterStreams(lambda: store.members().members.keys() - {me}, nodes.workers.open_master_stream)
         audit = AuditSearch(me, settings.master.audit, Path(settings.master.data_dir) / "audit", others)
-        offered.include(history.service())
-        offered.include(audit.service())
+        rpc_service.include(history.service())
+        rpc_service.include(audit.service())
         routes = route_table(sessions, history, audit, settings.network.cluster_cidr)
         deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
                 hosts = ClusterHosts(store, nodes.workers, context.inbox)
-                offered.include(host_service(context.inbox))
+                rpc_service.include(host_service(context.inbox))
                 manager = backups.keeper if backups is not None else None
                 deps = replace(deps, upgrades=UpgradeHandler(store, hosts, manager, context.names, context.clock))
                 nursery.start_soon(drive_upgrades, store, hosts, context.names)
@@ -230,7 +230,7 @@ async def serve_master(
             if backups is not None:
                 nursery.start_soon(backups.keeper.run)
             rpc_address = host_port(settings.master.listen, settings.master.rpc_port)
-            await nursery.start(serve, context.network, rpc_address, offered, nodes.on_connection, keeper)
+            await nursery.start(serve, context.network, rpc_address, rpc_service, nodes.on_connection, keeper)
             nursery.start_soon(keeper.run)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
@@ -246,7 +246,7 @@ async def serve_master(
                 api_stopped.set()
 
             await nursery.start(run_api)
-            nursery.start_soon(_tell_readiness, store, lifetime)
+            nursery.start_soon(_report_readiness, store, lifetime)
             await lifetime.stopping.wait()
             await store.transfer_leadership()
             api_stopping.set()
@@ -255,15 +255,15 @@ async def serve_master(
 
 
 def _backups(
-    context: MasterContext, trust: Trust, store: ReplicatedStore, me: str, offered: RpcService
+    context: MasterContext, trust: Trust, store: ReplicatedStore, me: str, rpc_service: RpcService
 ) -> BackupHandler | None:
     if context.backups is None:
         return None
     manager = BackupManager(
         store, context.backups, trust, me, clock=context.clock, names=context.names, chance=context.chance
     )
-    peers = BackupPeers(manager, lambda address: connect(context.network, address, offered))
-    offered.include(peers.service())
+    peers = BackupPeers(manager, lambda address: connect(context.network, address, rpc_service))
+    rpc_service.include(peers.service())
     return BackupHandler(manager, peers, context.names, context.clock)
 
 
@@ -276,7 +276,7 @@ def _api_deps(
     nodes: NodeService,
     clocks: ClockChecks,
     backups: BackupHandler | None,
-    offered: RpcService,
+    rpc_service: RpcService,
 ) -> ApiDeps:
     def verify(token: str, since: dt.datetime | None = None) -> Identity | None:
         try:
@@ -286,13 +286,13 @@ def _api_deps(
         except Unauthenticated:
             return None
 
-    port, knock = settings.master.api_port, context.knock
-    api_ports = ApiPortChecks(store.node_id, port, knock) if knock is not None else None
+    port, probe = settings.master.api_port, context.knock
+    api_ports = ApiPortChecks(store.node_id, port, probe) if probe is not None else None
     manager = backups.keeper if backups is not None else None
-    gathered = ClusterStatus(
+    cluster_status = ClusterStatus(
         store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper
     )
-    offered.include(gathered.service())
+    rpc_service.include(cluster_status.service())
     return ApiDeps(
         store=store,
         sessions=nodes.workers,
@@ -303,8 +303,8 @@ def _api_deps(
         store_metrics_fn=lambda: store_health.metrics(store.status()),
         masters=masters,
         is_master=lambda name: name in store.members().members,
-        status_fn=gathered.report,
-        recent_status_fn=gathered.recent,
+        status_fn=cluster_status.report,
+        recent_status_fn=cluster_status.recent,
         cluster_cidr=settings.network.cluster_cidr,
         service_cidr=settings.network.service_cidr,
         node_port_range=settings.network.node_port_range,
@@ -323,10 +323,9 @@ def _api_deps(
     )
 
 
-async def _tell_readiness(store: ReplicatedStore, lifetime: Lifetime) -> None:
-    """Report ready when this master has applied what was acknowledged before it came, or when there is no quorum to
-    ask."""
-    with trio.move_on_after(_QUORUM_PATIENCE_SECONDS), contextlib.suppress(Unavailable):
+async def _report_readiness(store: ReplicatedStore, lifetime: Lifetime) -> None:
+    """Report readiness once this master has caught up with all acknowledged writes, or if there is no quorum."""
+    with trio.move_on_after(_QUORUM_WAIT_SECONDS), contextlib.suppress(Unavailable):
         await store.read_barrier()
     line = status.one_line(store.status(), store.view())
     lifetime.ready(line)

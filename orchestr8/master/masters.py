@@ -1,7 +1,7 @@
-"""Show and change the masters for operators. The API server calls it; the rules are raft/membership's.
+"""List and change the cluster's masters on behalf of the API server. The rules are in raft/membership.
 
-The list is what this master knows, and what the leader reports about the others if it can be asked: how much of the log
-each of them misses, and when it was last heard.
+The list contains what this master knows. If the leader is reachable, it also shows each master's replication lag and
+when it was last seen.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from orchestr8.raft.membership.members import INVITED, AddMember, MemberChange, 
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.wakeup import next_tick
 
-_ASK_SECONDS = 1.0  # the list is worth more than the figures
-_LOOK_SECONDS = 5.0  # at the latest; a change is noticed at once
+_TIMEOUT_SECONDS = 1.0  # return the list without replication figures rather than late
+_POLL_SECONDS = 5.0  # fallback only; changes are noticed immediately
 
 
 class MasterMembership:
-    """Reads and changes the membership of the cluster.
+    """Access to the cluster's membership.
 
-    ``status``: returns what this master knows of its own share of the store.
+    ``status`` returns the status of this master's replica of the store.
     """
 
     def __init__(self, store: ReplicatedStore, status: Callable[[], RaftStatus]) -> None:
@@ -35,12 +35,12 @@ class MasterMembership:
         self.status = status
 
     async def describe(self) -> dict[str, Any]:
-        """Return the list of masters, JSON-able; also without a quorum."""
+        """Return the list of masters as JSON-compatible data. Works without a quorum."""
         return status.master_list(self.status(), self._store.members(), await self.progress())
 
     async def progress(self) -> Mapping[str, FollowerProgress] | None:
-        """Return each master's replication progress, or None when the leader cannot be asked."""
-        with trio.move_on_after(_ASK_SECONDS):
+        """Return each master's replication progress, or None if the leader is unreachable."""
+        with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
                 return await self._store.admin.progress()
             except Orchestr8Error:
@@ -48,34 +48,34 @@ class MasterMembership:
         return None
 
     def fingerprint(self) -> str:
-        """Return a short text that changes whenever a master has come, gone or moved."""
+        """Return a short string that changes whenever a master is added, removed or moved."""
         return f"{zlib.crc32(repr(self.addresses()).encode()):08x}"
 
     async def follow(self, use: Callable[[Mapping[str, str], Iterable[str]], None]) -> None:
-        """Call ``use`` with addresses and voters now and whenever they have changed; never returns."""
+        """Call ``use`` with the addresses and voters, now and after every change. Never returns."""
         known: Members | None = None
         while True:
             current = self._store.members()
             if current != known:
                 known = current
                 use(current.addresses, current.voters)
-            with trio.move_on_at(next_tick(_LOOK_SECONDS)):
+            with trio.move_on_at(next_tick(_POLL_SECONDS)):
                 await self._store.admin.wait_for_change()
 
     def addresses(self) -> dict[str, str]:
         return self._store.members().addresses
 
     def host_names(self) -> frozenset[str]:
-        """Return the masters' names and the hosts of their addresses: nobody else may serve under these."""
+        """Return the masters' names and hosts. No other host may get a certificate for them."""
         addresses = self.addresses()
         return frozenset({*addresses, *(at.rpartition(":")[0].strip("[]") for at in addresses.values())})
 
     async def admit(self, name: str, address: str, *, held: bool) -> dict[str, str]:
-        """Admit a master that joins, and return all addresses.
+        """Admit a joining master and return the addresses of all masters.
 
-        A new one becomes a learner; one that was added before is registered at the address that it gives. One that
-        comes back (its disk was replaced, say) keeps its membership; the store gives it a new identity when it starts.
-        Raises what ``change_members`` does.
+        A new master becomes a learner. A master that was added in advance is registered at the address it supplies. A
+        returning master (after a disk replacement, for example) keeps its membership, and the store gives it a new
+        identity at startup. Raises the same errors as ``change_members``.
         """
         member = self._store.members().members.get(name)
         if member is None:
@@ -85,10 +85,12 @@ class MasterMembership:
         return self.addresses()
 
     async def change(self, change: MemberChange) -> Members:
-        """Change the membership; return the members afterwards. Raises what ``ReplicatedStore.change_members`` does."""
+        """Apply the change and return the new members. Raises the same errors as ``ReplicatedStore.change_members``."""
         return await self._store.change_members(change)
 
     async def hand_over(self, to: str) -> None:
-        """Transfer leadership to ``to``, or with "" to the most advanced master. Raises Conflict, NotFound,
-        Unavailable."""
+        """Transfer leadership to ``to``, or to the most up-to-date master if it is "".
+
+        Raises Conflict, NotFound or Unavailable.
+        """
         await self._store.admin.transfer_leadership(to)

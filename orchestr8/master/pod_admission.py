@@ -1,8 +1,8 @@
-"""Decide whether a pod may be created, and set what its account, classes and namespace give it. Pure.
+"""Decide whether a pod may be created, and apply defaults from its account, classes and namespace. Pure.
 
-Every pod passes here, whether a user (apiserver/admission/) or a controller (controllers/transactions.py) creates it.
-Its account adds pull secrets, its RuntimeClass an overhead and node selector, its PriorityClass a priority and whether
-it may preempt others. The cluster adds how long it stays on a node in trouble.
+Every pod goes through this module, whether a user (apiserver/admission/) or a controller (controllers/transactions.py)
+creates it. The ServiceAccount adds image pull secrets, the RuntimeClass an overhead and node selector, and the
+PriorityClass a priority and preemption policy. The cluster adds default tolerations for unhealthy nodes.
 
 Source: Kubernetes, "Configure Service Accounts for Pods", "Runtime Class", "Pod Overhead", "Pod Priority and
 Preemption", "Taints and Tolerations".
@@ -32,21 +32,21 @@ from orchestr8.master.namespace_limits import limit_ranges
 from orchestr8.master.namespace_limits.quota_enforcement import has_limits, limit_violation
 from orchestr8.store.view import View
 
-_ACCOUNT = "default"
-_TRUSTING_VERSION = "v0.1.0"
+_DEFAULT_ACCOUNT = "default"
+_PREVIOUS_VERSION = "v0.1.0"
 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
-    """Return the pod with what its account, its namespace and its classes give it. Check ``refusal_reason`` first."""
+    """Return the pod with the defaults from its account, namespace and classes. Check ``refusal_reason`` first."""
     pod = limit_ranges.with_defaults(with_service_account(pod, view), view)
     pod = change(pod, spec=with_default_tolerations(pod.spec, eviction_seconds))
     return service_accounts.with_token(with_priority(with_runtime_class(pod, view), view), view)
 
 
 def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str:
-    """Return why no pod of ``template`` may be created there, or "".
+    """Return why pods from ``template`` cannot be created in the namespace, or "".
 
-    Checked are its finalizers, account and classes, the namespace's pod security and limits, and its host paths.
+    Checks finalizers, the account, the classes, host paths, and the namespace's pod security level and limits.
     """
     spec = spec_with_annotated_profiles(template)
     return (
@@ -54,32 +54,34 @@ def refusal_reason(template: PodTemplateSpec, namespace: str, view: View) -> str
         or missing_account(spec, namespace, view)
         or class_problem(spec, view)
         or security_problem(spec, namespace, view, "enforce")
-        or _out_of_bounds(spec, namespace, view)
+        or _limits_problem(spec, namespace, view)
     )
 
 
 def refuses_unsupported(view: View) -> bool:
-    """Return whether what no node carries out is refused at once: in a hardened cluster, and beside the version before
-    this one, which relies on that."""
+    """Return whether admission rejects features that no node supports.
+
+    It does in a hardened cluster, and while the previous version is present, because that version relies on it.
+    """
     return settings.cluster_settings(view).spec.security.defaults == HARDENED or has_previous_version(view)
 
 
 def has_previous_version(view: View) -> bool:
-    """Return whether a master of the version before this one may take part, or a worker of it does."""
+    """Return whether the cluster has a worker, or may have a master, that runs the previous version."""
     versions = (node.status.node_info.kubelet_version for node in view.list(Node) if node.status.node_info)
-    return view.level < kinds.LEVEL or _TRUSTING_VERSION in versions
+    return view.level < kinds.LEVEL or _PREVIOUS_VERSION in versions
 
 
 def missing_account(spec: PodSpec, namespace: str, view: View) -> str:
-    """Return that the ServiceAccount which the pod names does not exist, or ""."""
+    """Return an error message if the pod's ServiceAccount does not exist, otherwise ""."""
     name = _account(spec)
-    if name == _ACCOUNT or view.get(ServiceAccount, namespace, name) is not None:
+    if name == _DEFAULT_ACCOUNT or view.get(ServiceAccount, namespace, name) is not None:
         return ""
     return f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
 
 
 def with_service_account(pod: Pod, view: View) -> Pod:
-    """Return the pod with its ServiceAccount, and with that one's pull secrets unless it names some itself."""
+    """Return the pod with its ServiceAccount set, and with that account's pull secrets if it has none itself."""
     name = _account(pod.spec)
     account = view.get(ServiceAccount, pod.metadata.namespace, name)
     pull_secrets = pod.spec.image_pull_secrets or (account.image_pull_secrets if account is not None else ())
@@ -90,13 +92,12 @@ def with_service_account(pod: Pod, view: View) -> Pod:
 
 
 def class_problem(spec: PodSpec, view: View) -> str:
-    """Return what is wrong with the priority class or runtime class that ``spec`` names, or ""."""
+    """Return what is wrong with the priority class or runtime class in ``spec``, or ""."""
     return priority_problem(spec, view) or runtime_class_problem(spec, view)
 
 
 def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> str:
-    """Return what breaks the namespace's pod security level for ``mode``, or which forbidden host path it mounts, or
-    ""."""
+    """Describe violations of the namespace's pod security level for ``mode``, or forbidden host paths; else ""."""
     stored_namespace = view.get(Namespace, "", namespace)
     violation = (
         pod_security.describe_violations(spec, pod_security.level_of(stored_namespace.metadata.labels, mode))
@@ -108,7 +109,7 @@ def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> st
     )
 
 
-def _out_of_bounds(spec: PodSpec, namespace: str, view: View) -> str:
+def _limits_problem(spec: PodSpec, namespace: str, view: View) -> str:
     if not has_limits(view, namespace):
         return ""
     pod = apply_defaults(Pod(metadata=ObjectMeta(namespace=namespace), spec=spec))
@@ -116,13 +117,12 @@ def _out_of_bounds(spec: PodSpec, namespace: str, view: View) -> str:
 
 
 def _account(spec: PodSpec) -> str:
-    return spec.service_account_name or spec.service_account or _ACCOUNT
+    return spec.service_account_name or spec.service_account or _DEFAULT_ACCOUNT
 
 
 def with_runtime_class(pod: Pod, view: View) -> Pod:
-    """Return the pod with its class's overhead, node selector and tolerations. Check ``runtime_class_problem``
-    first."""
-    runtime_class = _class_of(pod.spec, view)
+    """Apply the RuntimeClass's overhead, node selector and tolerations. Check ``runtime_class_problem`` first."""
+    runtime_class = _runtime_class(pod.spec, view)
     if runtime_class is None:
         return pod
     spec = pod.spec
@@ -139,8 +139,8 @@ def with_runtime_class(pod: Pod, view: View) -> Pod:
 
 
 def runtime_class_problem(spec: PodSpec, view: View) -> str:
-    """Return why no pod may be created of ``spec``, or ""."""
-    name, runtime_class = spec.runtime_class_name, _class_of(spec, view)
+    """Return why the runtime class or overhead in ``spec`` is not acceptable, or ""."""
+    name, runtime_class = spec.runtime_class_name, _runtime_class(spec, view)
     if runtime_class is None:
         if name:
             return f'pod rejected: RuntimeClass "{name}" not found'
@@ -148,8 +148,9 @@ def runtime_class_problem(spec: PodSpec, view: View) -> str:
         return message if spec.overhead else ""
     if runtime_class.handler not in HANDLERS and refuses_unsupported(view):
         return (
-            f'pod rejected: no node has the runtime "{runtime_class.handler}" of RuntimeClass "{name}": containers run'
-            f" with the host's own ({' or '.join(HANDLERS)})"
+            f'pod rejected: no node has the runtime "{runtime_class.handler}" of RuntimeClass "{name}": containers '
+            "use"
+            f" the host's runtime ({' or '.join(HANDLERS)})"
         )
     if spec.overhead and spec.overhead != (
         runtime_class.overhead.pod_fixed if runtime_class.overhead is not None else {}
@@ -164,14 +165,14 @@ def runtime_class_problem(spec: PodSpec, view: View) -> str:
     return ""
 
 
-def _class_of(spec: PodSpec, view: View) -> RuntimeClass | None:
+def _runtime_class(spec: PodSpec, view: View) -> RuntimeClass | None:
     return view.get(RuntimeClass, "", spec.runtime_class_name) if spec.runtime_class_name else None
 
 
 def with_priority(pod: Pod, view: View) -> Pod:
-    """Return the pod with its priority and preemption policy.
+    """Return the pod with its priority and preemption policy set.
 
-    A pod of a class that does not exist gets the default: check ``priority_problem`` first.
+    A pod whose class does not exist gets the defaults, so check ``priority_problem`` first.
     """
     priority_class = priority_class_of(pod.spec, view)
     spec = pod.spec
@@ -186,7 +187,7 @@ def with_priority(pod: Pod, view: View) -> Pod:
 
 
 def priority_problem(spec: PodSpec, view: View) -> str:
-    """Return why no pod may be created of ``spec``, or ""."""
+    """Return why the priority settings in ``spec`` are not acceptable, or ""."""
     priority_class = priority_class_of(spec, view)
     if priority_class is None and spec.priority_class_name:
         return f"no PriorityClass with name {spec.priority_class_name} was found"
@@ -206,7 +207,7 @@ def priority_problem(spec: PodSpec, view: View) -> str:
 
 
 def priority_class_of(spec: PodSpec, view: View) -> PriorityClass | None:
-    """Return the class that counts for a pod: the one it names, else the default for all."""
+    """Return the PriorityClass that the pod names, or the global default if it names none."""
     name = spec.priority_class_name
     if name:
         system = next((each for each in SYSTEM_CLASSES if each.metadata.name == name), None)

@@ -1,4 +1,4 @@
-"""Define what the master's services ask of the replicated store and of connections."""
+"""Interfaces to the replicated store and to connections, as used by the master's services."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from orchestr8.store.view import Change, View
 
 
 class TransactionProposer(Protocol):
-    """Proposes transactions that are refused once this master no longer leads."""
+    """Proposer whose transactions are rejected once this master is no longer the leader."""
 
     async def propose(self, txn: Txn) -> Result: ...
 
 
 class StateReader(Protocol):
-    """Reads and follows the replicated state."""
+    """Read and watch access to the replicated state."""
 
     @property
     def revision(self) -> int: ...
@@ -28,21 +28,21 @@ class StateReader(Protocol):
 
 
 class NodeStore(StateReader, Protocol):
-    """Reads, follows and changes the replicated state."""
+    """Read, watch and write access to the replicated state."""
 
     async def propose(self, txn: Txn) -> Result: ...
     async def read_barrier(self) -> int: ...
 
 
 class MasterStreams(NamedTuple):
-    """Names the other masters, and opens a stream to one: ``open_stream(name, method, params)`` raises Unavailable."""
+    """Names of the other masters, and ``open_stream(name, method, params)``, which may raise Unavailable."""
 
     names: Callable[[], Collection[str]]
     open_stream: Callable[[str, str, dict[str, Any]], AbstractAsyncContextManager[MessageStream]]
 
 
 class PeerConnection(Protocol):
-    """Calls a worker or another master over a live connection."""
+    """Open connection to a worker or another master."""
 
     @property
     def peer(self) -> RpcPeer: ...

@@ -1,4 +1,4 @@
-"""Read the end of each proxy's log for `orchestr8 status`, to report refused configurations and denied signals."""
+"""Scan the tail of each ingress proxy's log for rejected configurations and denied signals, for `orchestr8 status`."""
 
 from __future__ import annotations
 
@@ -15,26 +15,28 @@ from orchestr8.master.problems.proxies import Verdict, denied_signals, last_verd
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-_REMEMBERED_SECONDS = 10.0
-_READ_SECONDS = 1.0  # status answers with what it knew before rather than late
+_CACHE_SECONDS = 10.0
+_READ_SECONDS = 1.0  # use the previous results rather than delay the status
 _TAIL_LINES, _TAIL_BYTES = 200, 256 * KIB
 
 
 class ProxyChecks:
-    """Remembers the last word of each proxy about its configuration, which failing requests may push out of the log's
-    end. Nothing is read while nobody asks."""
+    """Cache of each proxy's last log message about its configuration.
+
+    The message is cached because failing requests can push it out of the log's tail. Logs are only read on demand.
+    """
 
     def __init__(self, sessions: WorkerSessions) -> None:
         self._sessions = sessions
-        self._verdicts: dict[str | None, Verdict] = {}  # by the pod's uid
-        self._look_at = -float("inf")
+        self._verdicts: dict[str | None, Verdict] = {}  # keyed by pod uid
+        self._next_read_at = -float("inf")
 
     async def problems(self, view: View) -> list[Problem]:
         pods = view.list(Pod, ingress.NAMESPACE)
         proxies = {each.metadata.uid: each for each in pods if _is_running_proxy(each)}
-        self._verdicts = {uid: said for uid, said in self._verdicts.items() if uid in proxies}
-        if proxies and trio.current_time() >= self._look_at:
-            self._look_at = trio.current_time() + _REMEMBERED_SECONDS
+        self._verdicts = {uid: verdict for uid, verdict in self._verdicts.items() if uid in proxies}
+        if proxies and trio.current_time() >= self._next_read_at:
+            self._next_read_at = trio.current_time() + _CACHE_SECONDS
             with trio.move_on_after(_READ_SECONDS):
                 async with trio.open_nursery() as nursery:
                     for proxy in proxies.values():
@@ -46,15 +48,15 @@ class ProxyChecks:
     async def _read(self, proxy: Pod) -> None:
         uid, container, log = proxy.metadata.uid, proxy.spec.containers[0].name, bytearray()
         params = {"uid": uid, "container": container, "tail_lines": _TAIL_LINES, "limit_bytes": _TAIL_BYTES}
-        with contextlib.suppress(Orchestr8Error):  # its node is a problem of its own then
+        with contextlib.suppress(Orchestr8Error):  # an unreachable node is reported separately
             async with self._sessions.open_stream(proxy.spec.node_name or "", "pod.logs", params) as stream:
-                async for piece in stream:
-                    if not isinstance(piece, bytes) or len(log) > _TAIL_BYTES:
+                async for chunk in stream:
+                    if not isinstance(chunk, bytes) or len(log) > _TAIL_BYTES:
                         return
-                    log += piece
-            said, before = last_verdict(bytes(log)), self._verdicts.get(uid)
-            if said is not None and not (before is not None and before.final):
-                self._verdicts[uid] = said
+                    log += chunk
+            verdict, before = last_verdict(bytes(log)), self._verdicts.get(uid)
+            if verdict is not None and not (before is not None and before.final):
+                self._verdicts[uid] = verdict
 
 
 def _is_running_proxy(pod: Pod) -> bool:

@@ -1,8 +1,8 @@
-"""Tell who may talk to a pod, and to whom it may talk. Pure.
+"""Compute which pods can connect to a pod, and which pods it can connect to. Pure.
 
-The clauses are those from which nodes make the kernel's rules, and peers are selected as they are for nodes. A
-connection passes on the ports that both the sender's egress and the receiver's ingress allow. Pods on a node's own
-network and the node itself are outside of all policies, and are not listed.
+This uses the same clauses and peer selection from which nodes generate their kernel rules. A connection is allowed on
+the ports that both the sender's egress and the receiver's ingress rules allow. Host-network pods and the node itself
+are not subject to policies and are not listed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from orchestr8.master.problems.cluster import top_owner
 from orchestr8.store.view import View
 
 Ports = tuple[PortRange, ...]
-Verdict = tuple[Ports, str]  # the open ports, and without any the side that closes
+Verdict = tuple[Ports, str]  # the open ports and, if there are none, the side that blocks traffic
 Clauses = tuple[AllowedTraffic, ...] | None  # None: not isolated
 
 _LAST_PORT = 65_535
@@ -40,10 +40,10 @@ _NETWORKS_SHOWN = 100
 
 
 class Peers(msgspec.Struct, frozen=True, rename="camel"):
-    """Describes the pods of one workload, such as ``deployment shop/web``, for which the same ports are open.
+    """The pods of one workload, such as ``deployment shop/web``, that have the same ports open.
 
-    ``ports``: ``all``, or texts such as ``TCP 80``; none if nothing passes. ``closed_by`` then says whose policies
-    refuse: ``egress`` is the sender's side, ``ingress`` the receiver's.
+    ``ports`` holds ``all`` or strings such as ``TCP 80``. If it is empty, ``closed_by`` says whose policies block the
+    traffic: ``egress`` for the sender's, ``ingress`` for the receiver's.
     """
 
     workload: str
@@ -53,14 +53,14 @@ class Peers(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class OutsideAddresses(msgspec.Struct, frozen=True):
-    """Describes what is allowed for addresses outside the cluster. Without ``networks`` it is every address."""
+    """Traffic allowed for addresses outside the cluster. Empty ``networks`` means every address."""
 
     networks: tuple[str, ...]
     ports: tuple[str, ...]
 
 
 class Direction(msgspec.Struct, frozen=True):
-    """Holds all peers of one direction, those that pass first."""
+    """All peers in one direction, allowed peers first."""
 
     isolated: bool
     peers: tuple[Peers, ...]
@@ -68,7 +68,7 @@ class Direction(msgspec.Struct, frozen=True):
 
 
 class Reach(msgspec.Struct, frozen=True):
-    """Holds both directions of one pod and the policies that select it."""
+    """A pod's ingress and egress peers, and the policies that select it."""
 
     pod: str
     policies: tuple[str, ...]
@@ -78,9 +78,9 @@ class Reach(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Neighbourhood:
-    """Holds all that the answer follows from, so that it can be computed while the state changes.
+    """Snapshot of all inputs, so that the result can be computed while the state changes.
 
-    ``others``: each pod with its top owner. ``policies`` and ``labels`` are by namespace.
+    ``others`` pairs each pod with its top-level owner. ``policies`` and ``labels`` are keyed by namespace.
     """
 
     pod: Pod
@@ -90,65 +90,65 @@ class Neighbourhood:
 
 
 def neighbourhood_of(view: View, namespace: str, name: str, is_visible: Callable[[str], bool]) -> Neighbourhood:
-    """Return the pod and those of the namespaces that ``is_visible`` accepts.
+    """Return the pod and the other pods in the namespaces that ``is_visible`` accepts.
 
-    Raises NotFound, and BadRequest for a pod that has no address of its own.
+    Raises NotFound, or BadRequest if the pod has no IP address of its own.
     """
     pod = view.get(Pod, namespace, name)
     if pod is None:
         raise NotFound(f'pod "{name}" not found in namespace "{namespace}"')
     if pod.spec.host_network:
-        raise BadRequest(f"pod {name} uses the network of its node, where no NetworkPolicy applies")
+        raise BadRequest(f"pod {name} uses the host network, so no NetworkPolicy applies to it")
     if not _has_own_address(pod):
-        raise BadRequest(f"pod {name} has no address at the moment: ask about one that runs")
+        raise BadRequest(f"pod {name} has no IP address at the moment: choose a running pod")
     pods = [each for each in view.list(Pod) if each.metadata.uid != pod.metadata.uid and _has_own_address(each)]
-    spaces = {namespace, *filter(is_visible, {each.metadata.namespace for each in pods})}
+    namespaces = {namespace, *filter(is_visible, {each.metadata.namespace for each in pods})}
     return Neighbourhood(
         pod,
-        [(each, top_owner(view, each)) for each in pods if each.metadata.namespace in spaces],
-        {each: view.list(NetworkPolicy, each) for each in spaces},
-        {each: labels_of_namespace(view, each) for each in spaces},
+        [(each, top_owner(view, each)) for each in pods if each.metadata.namespace in namespaces],
+        {each: view.list(NetworkPolicy, each) for each in namespaces},
+        {each: labels_of_namespace(view, each) for each in namespaces},
     )
 
 
-def reach_of(around: Neighbourhood, check_cpu_time: Callable[[], None]) -> Reach:
-    """Return the pod's peers. Pods that no policy can tell apart are decided once."""
-    pod, connections = around.pod, _Connections(around)
+def reach_of(neighbourhood: Neighbourhood, check_cpu_time: Callable[[], None]) -> Reach:
+    """Return the pod's peers. Pods that no policy can distinguish are evaluated only once."""
+    pod, connections = neighbourhood.pod, _Connections(neighbourhood)
     own = connections.policy_of(pod)
-    names_addresses = any(each.networks is not None for each in (*(own.ingress or ()), *(own.egress or ())))
-    decided: dict[Hashable, tuple[Verdict, Verdict]] = {}
+    has_ip_blocks = any(each.networks is not None for each in (*(own.ingress or ()), *(own.egress or ())))
+    verdicts: dict[Hashable, tuple[Verdict, Verdict]] = {}
     incoming: Counter[tuple[str, Verdict]] = Counter()
     outgoing: Counter[tuple[str, Verdict]] = Counter()
-    for other, owner in around.others:
+    for other, owner in neighbourhood.others:
         addresses = pod_ips(other)
-        key = _likeness(other), addresses if names_addresses else tuple(":" in each for each in addresses)
-        if key not in decided:
+        key = _policy_key(other), addresses if has_ip_blocks else tuple(":" in each for each in addresses)
+        if key not in verdicts:
             check_cpu_time()
-            decided[key] = connections.between(other, pod), connections.between(pod, other)
-        incoming[owner, decided[key][0]] += 1
-        outgoing[owner, decided[key][1]] += 1
+            verdicts[key] = connections.between(other, pod), connections.between(pod, other)
+        incoming[owner, verdicts[key][0]] += 1
+        outgoing[owner, verdicts[key][1]] += 1
     policies = tuple(each.metadata.name for each in connections.selecting(pod))
     return Reach(pod.metadata.name, policies, _direction(own.ingress, incoming), _direction(own.egress, outgoing))
 
 
-def _likeness(pod: Pod) -> Hashable:
-    """Return what policies can see of a pod, but for its addresses."""
+def _policy_key(pod: Pod) -> Hashable:
+    """Return the properties of a pod that policies can match, except its IP addresses."""
     containers = pod.spec.init_and_main_containers
     ports = tuple((port.name, port.protocol, port.container_port) for each in containers for port in each.ports)
     return pod.metadata.namespace, frozenset(pod.metadata.labels.items()), ports
 
 
 class _Connections:
-    """Decides on which ports one pod may connect to another."""
+    """Evaluator of the ports on which one pod may connect to another."""
 
-    def __init__(self, around: Neighbourhood) -> None:
-        self._labels = around.labels
+    def __init__(self, neighbourhood: Neighbourhood) -> None:
+        self._labels = neighbourhood.labels
         self._selectors = {
             namespace: [(selectors.from_object(each.spec.pod_selector), each) for each in policies]
-            for namespace, policies in around.policies.items()
+            for namespace, policies in neighbourhood.policies.items()
         }
-        everywhere = (policy for policies in around.policies.values() for policy in policies)
-        self._selections = {each.id: each for policy in everywhere for each in peer_selections(policy)}
+        all_policies = (policy for policies in neighbourhood.policies.values() for policy in policies)
+        self._selections = {each.id: each for policy in all_policies for each in peer_selections(policy)}
         self._protocols: dict[str, str] = {}
         self._resolved: dict[Hashable, PodPolicy] = {}
 
@@ -157,7 +157,7 @@ class _Connections:
         return [policy for selector, policy in candidates if selector.matches(pod.metadata.labels)]
 
     def policy_of(self, pod: Pod) -> PodPolicy:
-        key = _likeness(pod)
+        key = _policy_key(pod)
         if key not in self._resolved:
             resolved = resolve_policies((pod,), self.selecting(pod), ())
             self._protocols |= resolved.protocols
@@ -165,7 +165,7 @@ class _Connections:
         return self._resolved[key]
 
     def between(self, sender: Pod, receiver: Pod) -> Verdict:
-        """Return the ports that are open in any family of addresses, and which side closes if there are none."""
+        """Return the ports that are open in any address family and, if there are none, the side that blocks them."""
         egress, ingress = self.policy_of(sender).egress, self.policy_of(receiver).ingress
         if egress is None and ingress is None:
             return _ALL_PORTS, ""
@@ -175,15 +175,15 @@ class _Connections:
             for target in (each for each in pod_ips(receiver) if (":" in each) == (":" in source)):
                 leaving, entering = self._allowed(egress, receiver, target), self._allowed(ingress, sender, source)
                 may_leave, may_enter = may_leave or bool(leaving), may_enter or bool(entering)
-                passing += _in_both(leaving, entering)
+                passing += _intersect(leaving, entering)
         if passing:
-            return _joined(passing), ""
+            return _merge_ranges(passing), ""
         return (), "egress and ingress" if may_leave == may_enter else "ingress" if may_leave else "egress"
 
     def _allowed(self, clauses: Clauses, peer: Pod, address: str) -> Ports:
         if clauses is None:
             return _ALL_PORTS
-        return _joined(port for clause in clauses for port in self._allowed_by(clause, peer, address))
+        return _merge_ranges(port for clause in clauses for port in self._allowed_by(clause, peer, address))
 
     def _allowed_by(self, clause: AllowedTraffic, peer: Pod, address: str) -> Ports:
         if clause.networks is not None and not _is_within(address, clause.networks):
@@ -199,10 +199,12 @@ class _Connections:
 
 
 def _direction(clauses: Clauses, counted: Counter[tuple[str, Verdict]]) -> Direction:
-    peers = [Peers(owner, pods, _texts(ports), closed_by) for (owner, (ports, closed_by)), pods in counted.items()]
+    peers = [
+        Peers(owner, pods, _format_ports(ports), closed_by) for (owner, (ports, closed_by)), pods in counted.items()
+    ]
     peers.sort(key=lambda each: (not each.ports, each.workload, each.ports))
     outside = (
-        OutsideAddresses((clause.networks or ())[:_NETWORKS_SHOWN], _texts(_joined(_ports_of(clause))))
+        OutsideAddresses((clause.networks or ())[:_NETWORKS_SHOWN], _format_ports(_merge_ranges(_ports_of(clause))))
         for clause in ((AllowedTraffic(),) if clauses is None else clauses)
         if not clause.peer_set and clause.networks != ()
     )
@@ -227,19 +229,19 @@ def _ports_of(clause: AllowedTraffic) -> Ports:
     return tuple(each if each.first else PortRange(each.protocol, 1, _LAST_PORT) for each in clause.ports)
 
 
-def _joined(ports: Iterable[PortRange]) -> Ports:
-    """Return the ranges in order, those that touch each other as one."""
-    joined: list[PortRange] = []
+def _merge_ranges(ports: Iterable[PortRange]) -> Ports:
+    """Return the ranges sorted, with overlapping and adjacent ones merged."""
+    merged: list[PortRange] = []
     for each in sorted(ports):
-        if joined and joined[-1].protocol == each.protocol and each.first <= joined[-1].last + 1:
-            joined[-1] = PortRange(each.protocol, joined[-1].first, max(joined[-1].last, each.last))
+        if merged and merged[-1].protocol == each.protocol and each.first <= merged[-1].last + 1:
+            merged[-1] = PortRange(each.protocol, merged[-1].first, max(merged[-1].last, each.last))
         else:
-            joined.append(each)
-    return tuple(joined)
+            merged.append(each)
+    return tuple(merged)
 
 
-def _in_both(left: Ports, right: Ports) -> Iterator[PortRange]:
-    """Yield what two lists of joined ranges have in common, in one pass over both."""
+def _intersect(left: Ports, right: Ports) -> Iterator[PortRange]:
+    """Yield the intersection of two lists of merged ranges, in a single pass."""
     i = j = 0
     while i < len(left) and j < len(right):
         one, other = left[i], right[j]
@@ -252,7 +254,7 @@ def _in_both(left: Ports, right: Ports) -> Iterator[PortRange]:
             j += 1
 
 
-def _texts(ports: Ports) -> tuple[str, ...]:
+def _format_ports(ports: Ports) -> tuple[str, ...]:
     if ports == _ALL_PORTS:
         return ("all",)
     return tuple(

@@ -1,4 +1,4 @@
-"""Name the routes below /orchestr8/v1 that have their caller's rights (apiserver/own_routes.py)."""
+"""Routes under /orchestr8/v1 that run with the caller's permissions (see apiserver/own_routes.py)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Issue and verify the tokens of ServiceAccounts, decide which pods get one, and hand them to nodes.
+"""Issue and verify ServiceAccount tokens, decide which pods get one, and deliver them to nodes.
 
-Any master verifies a token from its own memory: the signature proves who issued it, and the state shows by their uids
-whether the account and the object that the token is bound to still exist.
+Any master can verify a token locally: the signature proves the issuer, and the uids show whether the account and the
+bound object still exist.
+
 Source: Kubernetes, "Managing Service Accounts", "Configure Service Accounts for Pods".
 """
 
@@ -36,7 +37,7 @@ from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
 
 LIFETIME_SECONDS, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX = 3_600, 600, 2**32
-# The token of an object that is being deleted stays valid for so long after the object's grace period.
+# A token bound to a terminating object stays valid for this long after the object's grace period.
 _DELETION_GRACE = dt.timedelta(seconds=60)
 _EXTRA_PREFIX = "authentication.kubernetes.io"
 _BINDABLE_KINDS: dict[str, type[Object]] = {"Pod": Pod, "Secret": Secret, "Node": Node}
@@ -47,7 +48,7 @@ def issue(
 ) -> TokenRequestStatus:
     """Issue a token.
 
-    Raises Invalid naming the field, and NotFound and Conflict for an object that it cannot be bound to.
+    Raises Invalid with the offending field, or NotFound or Conflict if the token cannot be bound to the object.
     """
     seconds = LIFETIME_SECONDS if spec.expiration_seconds is None else spec.expiration_seconds
     if not LIFETIME_SECONDS_MIN <= seconds <= LIFETIME_SECONDS_MAX:
@@ -65,7 +66,7 @@ def issue(
 
 
 class VerifiedToken(msgspec.Struct, frozen=True):
-    """Hold the verified identity, and those of the requested audiences that the token is meant for."""
+    """The verified identity, and the requested audiences that the token is valid for."""
 
     identity: Identity
     audiences: tuple[str, ...]
@@ -80,9 +81,9 @@ def verify_token(
     *,
     since: dt.datetime | None = None,
 ) -> VerifiedToken:
-    """Verify a token of a person or a ServiceAccount. Raises Unauthenticated with the reason.
+    """Verify a user or ServiceAccount token. Raises Unauthenticated with the reason.
 
-    With ``since``, a token that was valid then is accepted although it has expired.
+    If ``since`` is given, a token that was valid at that time is accepted even if it has expired.
     """
     claims = bearer_tokens.verify(authorities.certificates, text, since or now)
     accepted = audiences if claims.audiences == audiences else tuple(filter(claims.audiences.__contains__, audiences))
@@ -92,21 +93,21 @@ def verify_token(
 
 
 def identity_of(claims: bearer_tokens.BearerToken, view: View, now: dt.datetime) -> Identity:
-    """Return whom a genuine token names. Raises Unauthenticated when an object that it is bound to is gone."""
-    identity, required = _meaning(claims)
+    """Return the identity in a verified token. Raises Unauthenticated if a bound object no longer exists."""
+    identity, required = _parse_claims(claims)
     for kind, namespace, object_id in required:
         stored = view.stored(kind, namespace, object_id.name)
         meta = stored.obj.metadata if stored is not None else None
         if meta is None or meta.uid != object_id.uid:
-            raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is gone")
+            raise Unauthenticated(f"the token is no longer valid: its {kind} {object_id.name} was deleted")
         if meta.deletion_timestamp is not None and meta.deletion_timestamp + _DELETION_GRACE < now:
-            raise Unauthenticated(f"the token has ended: its {kind} {object_id.name} is being deleted")
+            raise Unauthenticated(f"the token is no longer valid: its {kind} {object_id.name} is being deleted")
     return identity
 
 
 @lru_cache(bearer_tokens.MOST_REMEMBERED)
-def _meaning(claims: bearer_tokens.BearerToken) -> tuple[Identity, list[tuple[str, str, TokenObject]]]:
-    """Return whom a token names, and the objects that must still exist, each with its kind and namespace."""
+def _parse_claims(claims: bearer_tokens.BearerToken) -> tuple[Identity, list[tuple[str, str, TokenObject]]]:
+    """Return the token's identity, and the kind, namespace and id of each object that must still exist."""
     account = claims.account
     if account is None:
         return Identity(claims.user, claims.groups), []
@@ -142,7 +143,7 @@ def _account(account: ServiceAccount, reference: BoundObjectReference | None, vi
     if (bound.spec.service_account_name or "default") != account_id.name:
         raise _invalid(
             "spec.boundObjectRef",
-            f'Invalid value: the token is for serviceaccount "{account_id.name}", the pod runs with'
+            f'Invalid value: the token is for serviceaccount "{account_id.name}", but the pod runs as'
             f' "{bound.spec.service_account_name}"',
         )
     node = view.get(Node, "", bound.spec.node_name or "")
@@ -169,9 +170,9 @@ def _invalid(field: str, message: str) -> Invalid:
 
 
 def automount_choice(spec: PodSpec, namespace: str, view: View) -> bool | None:
-    """Return whether the pod or else its account asks for a token; None when neither says anything.
+    """Return the automount setting of the pod, or else of its account; None if neither sets it.
 
-    The same rules hold for pods of users and of controllers.
+    The same rules apply to pods created by users and by controllers.
     """
     if spec.automount_service_account_token is not None:
         return spec.automount_service_account_token
@@ -180,12 +181,12 @@ def automount_choice(spec: PodSpec, namespace: str, view: View) -> bool | None:
 
 
 def automounts_by_default(view: View) -> bool:
-    """Return whether a pod gets a token when neither it nor its account says anything."""
+    """Return whether a pod gets a token if neither it nor its account sets automountServiceAccountToken."""
     return settings.cluster_settings(view).spec.security.automount_service_account_token is not False
 
 
 def with_token(pod: Pod, view: View) -> Pod:
-    """Add the token's volume to the pod's containers, if it is to have one."""
+    """Mount the token volume in the pod's containers, unless automounting is disabled."""
     automount = automount_choice(pod.spec, pod.metadata.namespace, view)
     if automount is None:
         automount = automounts_by_default(view)
@@ -193,7 +194,7 @@ def with_token(pod: Pod, view: View) -> Pod:
 
 
 class TokenParams(msgspec.Struct, frozen=True):
-    """Hold the parameters. ``audience`` "" means the API server; ``seconds`` is the lifetime of the token."""
+    """Parameters of ``node.token``. An empty ``audience`` means the API server; ``seconds`` is the token's lifetime."""
 
     namespace: str
     name: str
@@ -203,12 +204,12 @@ class TokenParams(msgspec.Struct, frozen=True):
 
 
 class NodeTokenService:
-    """Serve the RPC method ``node.token``, by which nodes get the tokens for their pods.
+    """The ``node.token`` RPC method, through which nodes get tokens for their pods.
 
         node.token   {namespace, name, uid, audience, seconds}   -> {token, seconds}
 
-    A node gets tokens only for pods that are bound to it, only for their own ServiceAccounts, and each token is bound
-    to the pod.
+    A node only gets tokens for pods that are bound to it, and only for those pods' ServiceAccounts. Each token is bound
+    to its pod.
     """
 
     def __init__(self, store: NodeStore, trust: Trust, clock: Clock, names: NameGenerator) -> None:
@@ -225,8 +226,10 @@ class NodeTokenService:
         pod = view.get(Pod, request.namespace, request.name)
         if pod is None or pod.metadata.uid != request.uid or pod.spec.node_name != node:
             raise Forbidden(f"no pod {request.namespace}/{request.name} with uid {request.uid} is bound to node {node}")
-        if mirrored_uid(pod):  # a node makes these itself, in any namespace
-            raise Forbidden(f"pod {request.namespace}/{request.name} mirrors a static pod, which has no account")
+        if mirrored_uid(pod):  # a node can create mirror pods in any namespace
+            raise Forbidden(
+                f"pod {request.namespace}/{request.name} mirrors a static pod, which has no service account"
+            )
         name = pod.spec.service_account_name or "default"
         account = view.get(ServiceAccount, request.namespace, name)
         if account is None:

@@ -7,5 +7,5 @@ from orchestr8.store.view import View
 
 
 def cluster_settings(view: View) -> ClusterSettings:
-    """Return the one ClusterSettings object, or all defaults."""
+    """Return the ClusterSettings singleton, or the defaults if it does not exist."""
     return view.get(ClusterSettings, "", NAME) or DEFAULTS

@@ -1,6 +1,7 @@
-"""Keep a second process off a master's state: two would each acknowledge what the other has not.
+"""Lock a master's data directory. Two processes sharing it would each acknowledge writes that the other lacks.
 
-The kernel releases the lock when the process ends, however it ends. The file stays and means nothing.
+The kernel releases the lock when the process exits, for any reason. The lock file remains, and its existence means
+nothing.
 """
 
 from __future__ import annotations
@@ -17,24 +18,26 @@ _FILE = "lock"
 
 
 @contextmanager
-def exclusive_state(folder: Path) -> Iterator[None]:
-    """Hold the lock of ``folder`` for the length of the block. Raises ConfigError while another process has it."""
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(folder / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+def exclusive_state(directory: Path) -> Iterator[None]:
+    """Hold the lock on ``directory`` for the duration of the block. Raises ConfigError if another process has it."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    descriptor = os.open(directory / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise ConfigError(f"a master runs on {folder} already: systemctl stop orchestr8-master first") from error
+            raise ConfigError(
+                f"a master is already running on {directory}: run `systemctl stop orchestr8-master` first"
+            ) from error
         yield
     finally:
         os.close(descriptor)
 
 
-def is_held(folder: Path) -> bool:
-    """Return whether a master runs on ``folder``."""
+def is_held(directory: Path) -> bool:
+    """Return whether a master is running on ``directory``."""
     try:
-        with (folder / _FILE).open("rb") as file:
+        with (directory / _FILE).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True

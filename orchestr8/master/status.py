@@ -1,7 +1,8 @@
-"""Build what `orchestr8 status` shows from what one master knows. Pure, so that it answers without a quorum too.
+"""Build the output of `orchestr8 status` from one master's state. Pure, so it also works without a quorum.
 
-``problems`` is the one list of what somebody has to correct (master/problems/). ``warnings`` and ``alarms`` are the
-same as text; an alarm is about the data itself. Traffic between nodes without encryption is stated plainly, as a fact.
+``problems`` is the single list of things that an operator must fix (master/problems/). ``warnings`` and ``alarms`` are
+the same problems as text; alarms concern the integrity of the data. Unencrypted traffic between nodes is reported as a
+fact, not as a problem.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.membership.members import Member, Members
 from orchestr8.store.view import View
 
-_WAYS = {
+_MODE_NAMES = {
     WIREGUARD: "WireGuard",
     VXLAN: "VXLAN",
     ROUTES: "routes",
-    DIRECT: "routes on one segment, VXLAN across segments",
+    DIRECT: "routes within a segment, VXLAN across segments",
 }
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
@@ -54,18 +55,23 @@ def cluster_status(
     measured: Sequence[Problem] = (),
     first_seen: Mapping[str, dt.datetime] | None = None,
 ) -> dict[str, Any]:
-    """Return the whole status, JSON-able.
+    """Return the full status as JSON-compatible data.
 
-    ``quorum``: this master hears a leader, or leads a majority; without it ``revision`` may be old. ``progress``: what
-    the leader reports of the others, None if it could not be asked. Without ``now`` nothing has aged.
-    ``measured``: the problems that are in no state, such as those of clocks and backups. ``first_seen``: by id, since
-    when each problem is known that does not tell itself; one that is not in it is seen for the first time.
+    In the result, ``quorum`` means that this master is in contact with a leader or leads a majority; without it,
+    ``revision`` may be stale.
+
+    ``progress`` is the leader's report on the other masters, or None if the leader was unreachable. If ``now`` is
+    omitted, nothing counts as old. ``measured`` holds the problems that cannot be derived from the state, such as clock
+    skew and backup failures. ``first_seen`` gives the start time, by id, of problems that have none of their own; a
+    problem missing from it is new.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
     nodes = [_node(node, (uses or {}).get(node.metadata.name)) for node in stored_nodes]
     alarms = [state_differs(raft.audit)] if raft.audit is not None and raft.audit.differs else []
-    of_masters = master_problems(raft, members, progress, has_quorum(raft))
-    found = worst_first([*of_masters, *measured, *state_problems(view, now), *version_skew(view, raft.versions)])
+    membership_problems = master_problems(raft, members, progress, has_quorum(raft))
+    found = worst_first(
+        [*membership_problems, *measured, *state_problems(view, now), *version_skew(view, raft.versions)]
+    )
     problems = by_id([*alarms, *found])
     if first_seen is not None:
         for id_, each in problems.items():
@@ -91,7 +97,7 @@ def _phases(view: View) -> dict[str, int]:
 
 
 def master_list(raft: RaftStatus, members: Members, progress: Replication) -> dict[str, Any]:
-    """Return who the masters are and what is wrong with them, JSON-able."""
+    """Return the masters and their problems as JSON-compatible data."""
     quorum = has_quorum(raft)
     return {
         "version": __version__,
@@ -114,10 +120,10 @@ def has_quorum(raft: RaftStatus) -> bool:
     if raft.replacement is not None:
         return False
     if raft.role == "leader":
-        there = [name for name in raft.voters if name == raft.node_id or name in raft.connected]
-        return is_majority(len(there), len(raft.voters))
-    heard = raft.last_contact_seconds
-    return raft.leader in raft.connected and heard is not None and heard <= limits.LEADER_FALLBACK_SECONDS
+        reachable = [name for name in raft.voters if name == raft.node_id or name in raft.connected]
+        return is_majority(len(reachable), len(raft.voters))
+    last_contact = raft.last_contact_seconds
+    return raft.leader in raft.connected and last_contact is not None and last_contact <= limits.LEADER_FALLBACK_SECONDS
 
 
 def quorum_problem(raft: RaftStatus) -> Problem | None:
@@ -125,18 +131,18 @@ def quorum_problem(raft: RaftStatus) -> Problem | None:
 
 
 def why_not_ready(raft: RaftStatus, view: View) -> str:
-    """Return why no client should be sent to this master now, or ""."""
+    """Return why this master should not receive clients now, or ""."""
     if not has_quorum(raft):
-        return "no quorum: no leader is heard"
+        return "no quorum: no contact with a leader"
     if view.stored("Namespace", "", "default") is None:
-        return "this cluster is new: its first namespaces are still being made"
+        return "the cluster is new: its initial namespaces are still being created"
     return ""
 
 
 def with_disk_age(raft: RaftStatus, written_at: dt.datetime | None, now: dt.datetime) -> RaftStatus:
-    """Return the status with an age for a master that has heard nobody since it started: at most that of its disk.
+    """Return the status, using the age of the on-disk log if the master has had no contact since it started.
 
-    ``written_at``: when the log was written last, before it started.
+    ``written_at`` is when the log was last written before startup.
     """
     if raft.last_contact_seconds is not None or written_at is None:
         return raft
@@ -146,18 +152,18 @@ def with_disk_age(raft: RaftStatus, written_at: dt.datetime | None, now: dt.date
 def state_age_seconds(
     last_contact_seconds: float | None, written_at: dt.datetime | None, now: dt.datetime
 ) -> float | None:
-    """Return how old the state is at most, or None if nobody knows; for the arguments see ``with_disk_age``."""
+    """Return the maximum age of the state, or None if it is unknown. See ``with_disk_age`` for the arguments."""
     if last_contact_seconds is not None or written_at is None:
         return last_contact_seconds
     return max(0.0, (now - written_at).total_seconds())
 
 
 def one_line(raft: RaftStatus, view: View) -> str:
-    """Return the text of systemd's STATUS=: ``leading, term 7, 5/5 nodes ready``."""
+    """Return the text for systemd's STATUS=, such as ``leading, term 7, 5/5 nodes ready``."""
     if raft.replacement is not None:
         return raft.replacement.message(raft.node_id)
     if not has_quorum(raft):
-        return f"no quorum: this master is connected to {', '.join(raft.connected) or 'no other'}"
+        return f"no quorum: this master is connected to {', '.join(raft.connected) or 'no other master'}"
     nodes = view.list(Node)
     ready = sum(node.is_ready for node in nodes)
     role = "leading" if raft.role == "leader" else f"following {raft.leader}"
@@ -167,7 +173,7 @@ def one_line(raft: RaftStatus, view: View) -> str:
 def _master(name: str, member: Member, raft: RaftStatus, progress: FollowerProgress | None) -> dict[str, Any]:
     """Describe one master.
 
-    ``connected`` is what the answering master sees; about itself it knows. The rest is what the leader sees.
+    ``connected`` is from the point of view of the responding master. The replication figures come from the leader.
     """
     role = "leader" if name == raft.leader else "voter" if member.voter else "learner"
     return {
@@ -183,7 +189,7 @@ def _master(name: str, member: Member, raft: RaftStatus, progress: FollowerProgr
     }
 
 
-def _node(node: Node, use: NodeUsage | None) -> dict[str, Any]:
+def _node(node: Node, usage: NodeUsage | None) -> dict[str, Any]:
     allocatable = node.status.allocatable
     return {
         "name": node.metadata.name,
@@ -192,17 +198,17 @@ def _node(node: Node, use: NodeUsage | None) -> dict[str, Any]:
         "podCIDR": node.spec.pod_cidr,
         "version": node.status.node_info.kubelet_version if node.status.node_info else "",
         "pressure": [each.type for each in node.status.conditions if each.status == "True" and "Pressure" in each.type],
-        "cpuMillis": use.cpu_nanocores // 1_000_000 if use is not None else None,
+        "cpuMillis": usage.cpu_nanocores // 1_000_000 if usage is not None else None,
         "cpuMillisAllocatable": quantity.cpu_millis(allocatable.get("cpu", "0")),
-        "memoryBytes": use.memory_bytes if use is not None else None,
+        "memoryBytes": usage.memory_bytes if usage is not None else None,
         "memoryBytesAllocatable": quantity.memory_bytes(allocatable.get("memory", "0")),
     }
 
 
 def _network_json(settings: ClusterSettings, nodes: Sequence[Node]) -> dict[str, Any]:
-    """Return the network's state, JSON-able.
+    """Return the state of the network as JSON-compatible data.
 
-    ``keysSettled``: how many nodes have no key any more that is older than ``keyGeneration``.
+    ``keysSettled`` counts the nodes that no longer have a key older than ``keyGeneration``.
     """
     spec = settings.spec.network
     decided = settings.status.network
@@ -216,7 +222,9 @@ def _network_json(settings: ClusterSettings, nodes: Sequence[Node]) -> dict[str,
         "encrypted": bool(decided.encrypted),
         "reason": decided.reason,
         "message": decided.message or "",
-        "line": _line(decided.mode or DIRECT, bool(decided.encrypted), decided.message or "", mtus, _clear(nodes)),
+        "line": _network_summary(
+            decided.mode or DIRECT, bool(decided.encrypted), decided.message or "", mtus, _unencrypted_nodes(nodes)
+        ),
         "mtu": min(mtus, default=None),
         "keyGeneration": generation,
         "keysSettled": sum(_uses_only(each, generation) for each in overlays),
@@ -228,16 +236,16 @@ def _uses_only(overlay: NodeOverlay, generation: int) -> bool:
     return settled and all(key.generation >= generation for key in overlay.keys)
 
 
-def _clear(nodes: Sequence[Node]) -> list[str]:
-    """Return the nodes that report packets of theirs to go unencrypted."""
+def _unencrypted_nodes(nodes: Sequence[Node]) -> list[str]:
+    """Return the nodes that report sending unencrypted traffic."""
     conditions = ((node.metadata.name, find_condition(node, "TrafficEncrypted")) for node in nodes)
     return [name for name, encrypted in conditions if encrypted is not None and encrypted.status == "False"]
 
 
-def _line(mode: str, encrypted: bool, message: str, mtus: Sequence[int], clear: Sequence[str]) -> str:
-    size = f", packets of {min(mtus)} bytes" if mtus else ""
-    if encrypted and clear:
-        return f"{_WAYS[mode]}{size}; traffic between nodes is NOT YET encrypted everywhere: {', '.join(clear)}"
+def _network_summary(mode: str, encrypted: bool, message: str, mtus: Sequence[int], unencrypted: Sequence[str]) -> str:
+    size = f", MTU {min(mtus)}" if mtus else ""
+    if encrypted and unencrypted:
+        return f"{_MODE_NAMES[mode]}{size}; traffic between nodes is NOT YET encrypted everywhere: {', '.join(unencrypted)}"
     if encrypted:
-        return f"{_WAYS[mode]}, encrypted{size}" + (f"; {message}" if message else "")
-    return f"{_WAYS[mode]}{size}; traffic between nodes is NOT encrypted: {message}"
+        return f"{_MODE_NAMES[mode]}, encrypted{size}" + (f"; {message}" if message else "")
+    return f"{_MODE_NAMES[mode]}{size}; traffic between nodes is NOT encrypted: {message}"

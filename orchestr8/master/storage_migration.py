@@ -1,8 +1,9 @@
-"""Carry out StorageVersionMigrations while this master leads, one after the other.
+"""Run StorageVersionMigrations on the leader, one at a time.
 
-Custom objects that are stored in another version than their definition names are converted and written again; the
-definition then lists only that version as stored. A built-in kind has one stored form, so its migration succeeds at
-once. What is left to do is read from the objects, so that a new leader goes on where the last one stopped.
+Custom objects that are not stored in their definition's storage version are converted and rewritten, after which the
+definition lists only that version as stored. A built-in kind has a single stored form, so its migration succeeds
+immediately. The remaining work is derived from the objects, so a new leader resumes where the previous one stopped.
+
 Source: Kubernetes, "Migrate Kubernetes Objects Using Storage Version Migration".
 """
 
@@ -31,16 +32,16 @@ from orchestr8.store.command import Compare, Key, Put
 _TOPIC = Key("StorageVersionMigration", "", "")
 _PAGE_OBJECTS = 100
 _RETRY_SECONDS = 10.0
-_DEFINITION_WAIT = timedelta(minutes=1)  # a definition that was applied together with its migration may come second
+_DEFINITION_WAIT = timedelta(minutes=1)  # a definition applied together with its migration may arrive after it
 
 
 async def run_migrations(leadership: TransactionProposer, deps: ApiDeps) -> None:
-    """Carry out the migrations that are asked for, until cancelled."""
+    """Run pending migrations until cancelled."""
     while True:
         view = deps.store.view()
-        due = [each for each in view.list(StorageVersionMigration) if not _has_ended(each)]
-        ended = [await _attempt(leadership, deps, each.metadata.name) for each in due]
-        if not all(ended):
+        pending = [each for each in view.list(StorageVersionMigration) if not _has_finished(each)]
+        finished = [await _attempt(leadership, deps, each.metadata.name) for each in pending]
+        if not all(finished):
             await trio.sleep(_RETRY_SECONDS)
             continue
         with suppress(Expired):
@@ -48,17 +49,17 @@ async def run_migrations(leadership: TransactionProposer, deps: ApiDeps) -> None
                 await anext(changes)
 
 
-def _has_ended(migration: StorageVersionMigration) -> bool:
+def _has_finished(migration: StorageVersionMigration) -> bool:
     return has_condition(migration, SUCCEEDED) or has_condition(migration, FAILED)
 
 
 async def _attempt(leadership: TransactionProposer, deps: ApiDeps, name: str) -> bool:
-    """Return whether the migration has ended. If not, its condition says what holds it up."""
+    """Run the migration and return whether it finished. If not, its condition reports the error."""
     try:
         await _migrate(leadership, deps, name)
     except Orchestr8Error as error:
-        with suppress(Orchestr8Error):  # the next attempt says it
-            await _report(leadership, deps, name, RUNNING, f"will be tried again: {error.message}")
+        with suppress(Orchestr8Error):  # the next attempt reports it
+            await _report(leadership, deps, name, RUNNING, f"will be retried: {error.message}")
         return False
     return True
 
@@ -73,10 +74,13 @@ async def _migrate(leadership: TransactionProposer, deps: ApiDeps, name: str) ->
     kind = next(kinds_of(definition), None) if definition is not None else None
     if definition is not None and kind is not None:
         if not has_condition(migration, RUNNING):
-            await _report(leadership, deps, name, RUNNING, "objects are being written anew")
+            await _report(leadership, deps, name, RUNNING, "objects are being rewritten")
         await _rewrite(leadership, deps, definition, kind)
     elif not any((each.group, each.plural) == (wanted.group, wanted.resource) and each.stored for each in kinds.SERVED):
-        message, created = "no such resource is stored here: check spec.resource", migration.metadata.creation_timestamp
+        message, created = (
+            "the cluster does not store this resource: check spec.resource",
+            migration.metadata.creation_timestamp,
+        )
         if created is not None and deps.clock.now() < created + _DEFINITION_WAIT:
             raise NotFound(message)
         await _report(leadership, deps, name, FAILED, message)
@@ -87,7 +91,7 @@ async def _migrate(leadership: TransactionProposer, deps: ApiDeps, name: str) ->
 async def _rewrite(
     leadership: TransactionProposer, deps: ApiDeps, definition: CustomResourceDefinition, kind: CustomKind
 ) -> None:
-    """Store all objects in ``kind.storage``. Raises Conflict when the definition changes meanwhile."""
+    """Rewrite all objects in the version ``kind.storage``. Raises Conflict if the definition changes meanwhile."""
     api_version, same_definition = f"{kind.group}/{kind.storage}", unchanged(definition)
     while old := [each for each in deps.store.view().stored_list(kind.name) if each.obj.api_version != api_version]:
         for start in range(0, len(old), _PAGE_OBJECTS):
@@ -100,7 +104,7 @@ async def _rewrite(
                 for each, new in zip(page, converted, strict=True)
             ]
             for batch in step_batches((None, step) for step in steps):
-                with suppress(Conflict, NotFound):  # somebody was quicker; the next pass takes the rest
+                with suppress(Conflict, NotFound):  # concurrent write; the next pass handles the rest
                     await leadership.propose(transaction(deps.names.uid(), [step for _, step in batch]))
         if deps.store.view().get(CustomResourceDefinition, "", definition.metadata.name) != definition:
             raise Conflict("the definition has changed")
@@ -120,7 +124,7 @@ async def _report(leadership: TransactionProposer, deps: ApiDeps, name: str, sta
         since = transition_time(find_condition(migration, type_), status, now)
         condition = Condition(type=type_, status=status, reason=reason, message=message, last_transition_time=since)
         conditions = replace_condition(conditions, condition)
-    status_now = fill(change(migration.status, conditions=conditions), resource_version=str(view.revision))
-    if status_now != migration.status:
-        step = TransactionStep((unchanged(migration),), (put(change(migration, status=status_now)),))
+    new_status = fill(change(migration.status, conditions=conditions), resource_version=str(view.revision))
+    if new_status != migration.status:
+        step = TransactionStep((unchanged(migration),), (put(change(migration, status=new_status)),))
         await leadership.propose(transaction(deps.names.uid(), [step]))

@@ -1,7 +1,7 @@
-"""Describe the health of the replicated store for status, metrics and events.
+"""Report the health of the replicated store in the status, metrics and events.
 
-The leader records events about masters whose states differ, or that were started with an old copy of their disk. A
-master that has kept a log with lost writes records that event itself.
+The leader records events for masters whose state has diverged or that were started from an old copy of their disk. A
+master that has preserved a log containing lost writes records that event itself.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _log = structlog.get_logger("orchestr8.master")
 
 
 def status_json(raft: RaftStatus) -> dict[str, Any]:
-    """Return the store's figures, JSON-able; ages in seconds."""
+    """Return the store's statistics as JSON-compatible data. Ages are in seconds."""
     audit, stats = raft.audit, raft.stats
     return {
         **(_stats_json(stats) if stats is not None else {}),
@@ -69,7 +69,7 @@ def mismatch_events(audit: AuditStatus) -> tuple[EventReport, ...]:
 
 
 def stale_disk_events(copies: Iterable[StaleDisk]) -> tuple[EventReport, ...]:
-    """Return one event for each master that was started with an old copy of its disk."""
+    """Return one event for each master that was started from an old copy of its disk."""
     return tuple(EventReport(_master(each.name), "Warning", OLD_COPY_OF_DISK, old_copy(each).text()) for each in copies)
 
 
@@ -78,16 +78,16 @@ def _master(name: str) -> EventSubject:
 
 
 def metrics(raft: RaftStatus) -> str:
-    """Return the figures in Prometheus' text format."""
+    """Return the statistics in the Prometheus text format."""
     audit = raft.audit
     lines = [
-        "# HELP orchestr8_state_digest_mismatch 1 when the last self-check found masters with different states.",
+        "# HELP orchestr8_state_digest_mismatch 1 if the last self-check found masters with different states.",
         "# TYPE orchestr8_state_digest_mismatch gauge",
         f"orchestr8_state_digest_mismatch {int(audit is not None and audit.differs)}",
     ]
     if audit is not None:
         lines += [
-            "# HELP orchestr8_state_digest_age_seconds Since the last self-check.",
+            "# HELP orchestr8_state_digest_age_seconds Time since the last self-check.",
             "# TYPE orchestr8_state_digest_age_seconds gauge",
             f"orchestr8_state_digest_age_seconds {audit.seconds_ago:.0f}",
         ]
@@ -99,16 +99,19 @@ def metrics(raft: RaftStatus) -> str:
 def _stats_metrics(stats: StoreStats) -> list[str]:
     gauges = {
         "orchestr8_store_objects": ("Objects in the store.", stats.objects),
-        "orchestr8_store_bytes": ("Bytes of all objects, as the store's limit counts them.", stats.store_bytes),
-        "orchestr8_journal_bytes": ("Bytes of the journal on disk.", stats.journal_bytes),
-        "orchestr8_disk_free_bytes": ("Free bytes on the disk of the state.", stats.disk_free_bytes),
-        "orchestr8_disk_short": ("1 while this master is short of room on its disk.", int(stats.low_on_space)),
+        "orchestr8_store_bytes": (
+            "Total size of all objects, as counted against the store's limit.",
+            stats.store_bytes,
+        ),
+        "orchestr8_journal_bytes": ("Size of the journal on disk.", stats.journal_bytes),
+        "orchestr8_disk_free_bytes": ("Free space on the disk that holds the state.", stats.disk_free_bytes),
+        "orchestr8_disk_short": ("1 if this master is low on disk space.", int(stats.low_on_space)),
     }
     lines = []
     for name, (text, value) in gauges.items():
         lines += [f"# HELP {name} {text}", f"# TYPE {name} gauge", f"{name} {value}"]
     lines += [
-        "# HELP orchestr8_fsync_seconds How long the journal's blocks took to be made safe.",
+        "# HELP orchestr8_fsync_seconds Time taken to sync journal blocks to disk.",
         "# TYPE orchestr8_fsync_seconds histogram",
     ]
     total = 0
@@ -123,9 +126,9 @@ def _stats_metrics(stats: StoreStats) -> list[str]:
 
 
 async def record_store_events(store: ReplicatedStore, clock: Clock, names: NameGenerator) -> None:
-    """Write these events whenever this master leads; never returns."""
+    """Record diverged-state and stale-disk events whenever this master is the leader. Never returns."""
 
-    async def tell(leadership: Leadership, reports: Iterable[EventReport]) -> None:
+    async def record(leadership: Leadership, reports: Iterable[EventReport]) -> None:
         for report in reports:
             step = event_write(
                 store.view(), report, component="raft", host=store.node_id, now=clock.now(), uid=names.uid()
@@ -133,16 +136,17 @@ async def record_store_events(store: ReplicatedStore, clock: Clock, names: NameG
             try:
                 if step is not None:
                     await leadership.propose(transaction(names.uid(), [step]))
-            except Orchestr8Error as error:  # no majority agrees, or this was the odd one: status and metric say so
+            # no majority agrees, or this master has diverged: status and metrics still show it
+            except Orchestr8Error as error:
                 _log.warning("could not write the event", reason=error.message)
 
-    async def differences(leadership: Leadership) -> None:
+    async def report_mismatches(leadership: Leadership) -> None:
         while True:
             await store.auditor.completed.wait()
             audit = store.status().audit
-            await tell(leadership, mismatch_events(audit) if audit is not None else ())
+            await record(leadership, mismatch_events(audit) if audit is not None else ())
 
-    async def old_copies(leadership: Leadership) -> None:
+    async def report_stale_disks(leadership: Leadership) -> None:
         reported: set[tuple[str, int]] = set()
         while True:
             copies = [
@@ -150,20 +154,20 @@ async def record_store_events(store: ReplicatedStore, clock: Clock, names: NameG
             ]
             if copies:
                 reported |= {(each.name, each.acknowledged_index) for each in copies}
-                await tell(leadership, stale_disk_events(copies))
+                await record(leadership, stale_disk_events(copies))
             else:
                 await store.stale_disks.changed.wait()
 
     async def work(leadership: Leadership) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(differences, leadership)
-            nursery.start_soon(old_copies, leadership)
+            nursery.start_soon(report_mismatches, leadership)
+            nursery.start_soon(report_stale_disks, leadership)
 
     await store.while_leading(work)
 
 
 async def record_lost_writes(store: ReplicatedStore, clock: Clock, names: NameGenerator) -> None:
-    """Record an event, and renew it before it expires, for as long as this master has a kept log."""
+    """Record an event, and renew it before it expires, while this master has a preserved log with lost writes."""
     problem = writes_lost(store.node_id)
     report = EventReport(_master(store.node_id), "Warning", problem.reason, problem.text())
     while store.kept_logs.exist:

@@ -1,7 +1,7 @@
-"""Serve /orchestr8/v1/usage: what nodes and pods used in the last 24 hours, asked of their workers each time.
+"""Serve /orchestr8/v1/usage: node and pod usage over the last 24 hours, fetched from the workers on each request.
 
-Paths and rights are those of metrics.k8s.io: ``nodes[/NAME]``, ``pods`` and ``namespaces/NAMESPACE/pods[/NAME]``.
-docs/guide/logs-and-usage.md describes the answer.
+Paths and permissions are the same as for metrics.k8s.io: ``nodes[/NAME]``, ``pods`` and
+``namespaces/NAMESPACE/pods[/NAME]``. docs/guide/logs-and-usage.md describes the response.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from orchestr8.master.apiserver.worker_answers import ask_worker
 from orchestr8.store.stored import StoredObject
 
 _SERIES = ("cpuCores", "memoryBytes", "diskBytes")
-_ANSWER_SECONDS = 15.0
+_TIMEOUT_SECONDS = 15.0
 
 Item = dict[str, Any]
 
 
 class _History(msgspec.Struct, frozen=True):
-    """Holds one message of ``usage.history``."""
+    """One message of the ``usage.history`` stream."""
 
     uid: str
     start: int
@@ -40,31 +40,33 @@ class _History(msgspec.Struct, frozen=True):
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
     if call.request.method != "GET":
-        raise HttpError(405, "MethodNotAllowed", "usage can only be read: use GET")
-    resource, namespace, name = _target(call.rest)
+        raise HttpError(405, "MethodNotAllowed", "usage is read-only: use GET")
+    resource, namespace, name = _parse_path(call.rest)
     call.require(Attributes("get" if name else "list", "metrics.k8s.io", resource, namespace=namespace, name=name))
     points, step = _resolution(call.request.query)
     objects = _objects(deps, call.request.query, resource, namespace, name)
     if len(objects) * points > limits.USAGE_HISTORY_POINTS:
-        asked = f"{len(objects)} {resource} with {points} points each are more than {limits.USAGE_HISTORY_POINTS}"
-        raise LimitExceeded(f"{asked}: give a longer step, fewer minutes or a labelSelector")
+        problem = (
+            f"{len(objects)} {resource} with {points} points each exceed the limit of {limits.USAGE_HISTORY_POINTS}"
+        )
+        raise LimitExceeded(f"{problem}: use a longer step, fewer minutes or a labelSelector")
     items: list[Item] = []
     by_node: dict[str, dict[str, Item]] = defaultdict(dict)
     for stored in objects:
         obj, meta = stored.obj, stored.obj.metadata
         node, uid = (obj.spec.node_name or "", meta.uid) if isinstance(obj, Pod) else (meta.name, "")
-        unknown = f"node {node} has not measured it yet" if node else "the pod has no node yet"
+        unknown = f"node {node} has not measured it yet" if node else "the pod is not scheduled yet"
         items.append({"name": meta.name, "namespace": meta.namespace, "node": node, "unknown": unknown})
         if node:
             by_node[node][uid] = items[-1]
     async with trio.open_nursery() as nursery:
-        for node, of_node in by_node.items():
-            nursery.start_soon(_fill, deps, node, of_node, points, step)
+        for node, node_items in by_node.items():
+            nursery.start_soon(_fill, deps, node, node_items, points, step)
     return json_response({"items": items})
 
 
-def _target(rest: list[str]) -> tuple[str, str, str]:
-    """Return the resource, namespace and name that a path means."""
+def _parse_path(rest: list[str]) -> tuple[str, str, str]:
+    """Parse a path into resource, namespace and name."""
     match rest:
         case ["nodes" | "pods" as resource]:
             return resource, "", ""
@@ -72,16 +74,16 @@ def _target(rest: list[str]) -> tuple[str, str, str]:
             return "nodes", "", name
         case ["namespaces", namespace, "pods", *name_or_none] if namespace and len(name_or_none) <= 1:
             return "pods", namespace, "".join(name_or_none)
-    raise NotFound("below /orchestr8/v1/usage are nodes[/NAME], pods and namespaces/NAMESPACE/pods[/NAME]")
+    raise NotFound("unknown path: /orchestr8/v1/usage serves nodes[/NAME], pods and namespaces/NAMESPACE/pods[/NAME]")
 
 
 def _resolution(query: Query) -> tuple[int, int]:
-    """Return how many points are wanted, and the minutes of each."""
+    """Return the requested number of points and the minutes per point."""
     given = {"minutes": limits.USAGE_HISTORY_MINUTES, "step": 1}
     for name in given:
         if (number := query.number(name)) is not None:
             if not 1 <= number <= limits.USAGE_HISTORY_MINUTES:
-                raise BadRequest(f"{name}={number}: give 1 to {limits.USAGE_HISTORY_MINUTES} minutes")
+                raise BadRequest(f"{name}={number}: must be between 1 and {limits.USAGE_HISTORY_MINUTES} minutes")
             given[name] = number
     return math.ceil(given["minutes"] / given["step"]), given["step"]
 
@@ -99,9 +101,12 @@ def _objects(deps: ApiDeps, query: Query, resource: str, namespace: str, name: s
 
 
 async def _fill(deps: ApiDeps, node: str, items: dict[str, Item], points: int, step: int) -> None:
-    """Put a node's series into the items, which are by uid, or else why they are unknown."""
-    params, why = {"uids": list(items), "points": points, "step_minutes": step}, f"node {node} answers too slowly"
-    with trio.move_on_after(_ANSWER_SECONDS):
+    """Add a node's series to ``items`` (keyed by uid), or the reason why they are unavailable."""
+    params, reason = (
+        {"uids": list(items), "points": points, "step_minutes": step},
+        f"node {node} did not respond in time",
+    )
+    with trio.move_on_after(_TIMEOUT_SECONDS):
         try:
             async with ask_worker(deps.sessions, node, "usage.history", params, _History) as histories:
                 async for history in histories:
@@ -110,6 +115,6 @@ async def _fill(deps: ApiDeps, node: str, items: dict[str, Item], points: int, s
                     item.pop("unknown", None)
             return
         except Orchestr8Error as error:
-            why = error.message
+            reason = error.message
     for item in items.values():
-        item["unknown"] = why
+        item["unknown"] = reason

@@ -1,7 +1,7 @@
 """Match claims, volumes and nodes, for the volume controllers, the scheduler and the API. Pure.
 
-A volume of our own provisioner is a folder of the node: its capacity is taken off what the node's disk can give, so
-that the sum of what was promised never exceeds the disk.
+A volume from the built-in provisioner is a directory on a node. Its capacity is subtracted from the node's available
+disk space, so the disk is never overcommitted.
 
 Sources: Kubernetes, "Persistent Volumes", "Storage Classes".
 """
@@ -25,7 +25,7 @@ NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 
 def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
-    """Return the newest class that is marked as the default; among equally old ones the first by name."""
+    """Return the newest class that is marked as the default. Ties go to the first name alphabetically."""
     marked = [each for each in classes if each.metadata.annotations.get(storage.DEFAULT_CLASS) == "true"]
     return max(marked, key=_newest) if marked else None
 
@@ -39,7 +39,7 @@ def capacity_bytes(volume: PersistentVolume) -> int:
 
 
 def claim_reference(claim: PersistentVolumeClaim) -> ObjectReference:
-    """Return the claimRef of a volume that belongs to the claim."""
+    """Return the claimRef that binds a volume to the claim."""
     meta = claim.metadata
     return ObjectReference(
         api_version=claim.api_version, kind=claim.kind, namespace=meta.namespace, name=meta.name, uid=meta.uid
@@ -47,7 +47,7 @@ def claim_reference(claim: PersistentVolumeClaim) -> ObjectReference:
 
 
 def is_reserved_for(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
-    """Return whether the volume is reserved for this claim. A claimRef without a uid is for any claim of that name."""
+    """Return whether the volume is reserved for this claim. A claimRef without a uid matches by name."""
     reference = volume.spec.claim_ref
     if reference is None:
         return False
@@ -57,7 +57,7 @@ def is_reserved_for(volume: PersistentVolume, claim: PersistentVolumeClaim) -> b
 
 
 def satisfies(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
-    """Return whether a free volume is what the claim asks for."""
+    """Return whether the volume is free and meets the claim's requirements."""
     spec, requested = volume.spec, claim.spec
     return (
         volume.metadata.deletion_timestamp is None
@@ -74,13 +74,13 @@ def satisfies(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
 def smallest_match(
     volumes: Iterable[PersistentVolume], claim: PersistentVolumeClaim, node: Node | None = None
 ) -> PersistentVolume | None:
-    """Return the smallest free volume that the claim can have, if ``node`` is given one that the node reaches."""
+    """Return the smallest free volume that satisfies the claim and, if ``node`` is given, is reachable from it."""
     fitting = [each for each in volumes if satisfies(each, claim) and (node is None or is_reachable_from(each, node))]
     return min(fitting, key=lambda volume: (capacity_bytes(volume), volume.metadata.name), default=None)
 
 
 def node_terms(volume: PersistentVolume) -> tuple[NodeSelectorTerm, ...] | None:
-    """Return the terms of which one must match the node, or None when every node reaches the volume."""
+    """Return the volume's node selector terms (any one must match), or None if every node can reach it."""
     affinity = volume.spec.node_affinity
     return affinity.required.node_selector_terms if affinity is not None and affinity.required is not None else None
 
@@ -91,9 +91,9 @@ def is_reachable_from(volume: PersistentVolume, node: Node) -> bool:
 
 
 def node_holding(volume: PersistentVolume, nodes: Iterable[Node]) -> Node | None:
-    """Return the node whose folder the volume is.
+    """Return the node that holds the volume's directory.
 
-    None when that node no longer exists, or the volume belongs to no single node.
+    Return None if that node no longer exists or the volume is not tied to a single node.
     """
     hostname = storage.node_of(volume)
     if not hostname:
@@ -106,7 +106,7 @@ def hostname_of(node: Node) -> str:
 
 
 def disk_bytes(node: Node) -> int:
-    """Return what the node's disk can give to volumes; 0 for a node whose version keeps none."""
+    """Return the disk space that the node can allocate to volumes; 0 if its version does not support them."""
     if storage.VOLUMES_PATH not in node.metadata.annotations:
         return 0
     amounts = node.status.allocatable or node.status.capacity
@@ -132,7 +132,7 @@ def is_local(storage_class: StorageClass | None) -> bool:
 
 
 def has_external_provisioner(storage_class: StorageClass | None) -> bool:
-    """Return whether another program makes the class's volumes."""
+    """Return whether an external provisioner creates the class's volumes."""
     return storage_class is not None and storage_class.provisioner not in (storage.PROVISIONER, NO_PROVISIONER)
 
 

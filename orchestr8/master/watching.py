@@ -1,4 +1,4 @@
-"""Wait for a change of one object of the replicated state."""
+"""Wait for an object in the replicated state to change."""
 
 from __future__ import annotations
 

@@ -1,19 +1,20 @@
-"""Serve the Kubernetes API of a master.
+"""The Kubernetes API server of a master.
 
-| file | question |
+| file | purpose |
 |---|---|
-| handler.py | what happens to a request, step by step: read this first |
-| server.py, transport/ | how do connections become requests, and which limits have clients |
-| authentication.py, authorization.py | who sends a request, and is it allowed |
-| fairness/ | whose request runs next, and who has to wait |
-| routes.py, paths.py, discovery.py | what does a path mean |
-| verbs/ | what does each verb do |
-| admission/ | what happens to an object before it is stored |
-| versions/ | how are objects converted between versions |
-| formats/ | how are bodies read from YAML and protobuf, and how are tables written |
-| statuses.py | which HTTP status and reason does an error have |
-| stale.py | how old may the answer of a read be |
-| deadline.py | how long may a request take |
-| pod_connections.py, webhook_client.py | how does a master reach pods and webhooks |
-| messages.py, deps.py | what is a request, and what does the API server need from the master |
+| handler.py | the steps of handling a request; read this first |
+| server.py, transport/ | turning connections into requests; per-client limits |
+| authentication.py, authorization.py | identifying the client and checking its permissions |
+| fairness/ | scheduling requests fairly between clients |
+| routes.py, paths.py, discovery.py | routing and discovery |
+| verbs/ | the implementation of each verb |
+| admission/ | defaulting, validation and webhooks before an object is stored |
+| aggregation/ | forwarding to aggregated API servers |
+| versions/ | converting objects between API versions |
+| formats/ | YAML and protobuf bodies; table and metadata-only responses |
+| statuses.py | mapping errors to HTTP status codes and reasons |
+| stale.py | stale reads |
+| deadline.py | request timeouts |
+| pod_connections.py, webhook_client.py | connections from a master to pods and webhooks |
+| messages.py, deps.py | request and response types; the API server's dependencies |
 """

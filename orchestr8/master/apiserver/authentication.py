@@ -1,9 +1,9 @@
-"""Authenticate requests by a verified client certificate or a bearer token, and apply impersonation headers.
+"""Authenticate requests by client certificate or bearer token, and apply impersonation headers.
 
-A certificate's common name is the user and its organizations are the groups, as in Kubernetes ("Authenticating"). A
-token must be valid whenever one is sent, even beside a certificate: the certificate only counts when there is no token.
-Without either, only health, version and the dashboard's files can be asked for, as ``system:anonymous``.
-A browser's session (master/dashboard/logins.py) counts as a token.
+As in Kubernetes ("Authenticating"), a certificate's common name is the user and its organizations are the groups. If a
+token is sent, it must be valid, and any certificate is ignored. A browser session (master/dashboard/logins.py) counts
+as a token. Requests without credentials run as ``system:anonymous`` and are limited to the health and version
+endpoints, the dashboard's files and git webhooks.
 """
 
 from __future__ import annotations
@@ -23,21 +23,22 @@ from orchestr8.pki.trust import Trust
 from orchestr8.rpc.service import MASTERS
 from orchestr8.store.view import View
 
-_USER, _GROUP, _UID, _EXTRA = (f"impersonate-{what}" for what in ("user", "group", "uid", "extra-"))
+_USER, _GROUP, _UID, _EXTRA = (f"impersonate-{suffix}" for suffix in ("user", "group", "uid", "extra-"))
 _AUTHENTICATION = "authentication.k8s.io"
 AUTHENTICATED, UNAUTHENTICATED = "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
-SESSION = "Session"  # the scheme of an Authorization header with a session's key
-WAKE_PATH = "/orchestr8/v1/wake/"  # for git servers, whose webhooks have a token in their query (master/sources/)
+SESSION = "Session"  # Authorization header scheme that carries a session key
+WAKE_PATH = "/orchestr8/v1/wake/"  # for git webhooks, which pass a token in the query string (master/sources/)
 _PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/version/"})  # for load balancers and probes
 
 
 def authenticate(
     request: Request, verifier: Callable[[str], Identity | None], is_master: Callable[[str], bool], trust: Trust
 ) -> Identity:
-    """Return the identity that sent the request, with its default group. Raises Unauthenticated.
+    """Return the identity of the client, including its default group. Raises Unauthenticated.
 
-    ``is_master`` tells whether a name belongs to a current master: the certificate of a removed master is refused.
+    ``is_master`` returns whether a name belongs to a current master, so that a removed master's certificate is
+    rejected.
     """
     header = request.headers.get("authorization", "")
     if "origin" in request.headers:
@@ -56,7 +57,7 @@ def authenticate(
         trust.check(request.certificate)
         name, groups = request.certificate.common_name, request.certificate.organizations
         if MASTERS in groups and not is_master(name.rpartition(":")[2]):
-            raise Unauthenticated(f"{name} is no master of this cluster (any more)")
+            raise Unauthenticated(f"{name} is not (or is no longer) a master of this cluster")
         return with_default_group(Identity(name, groups))
     if request.certificate is None and request.path in _PUBLIC_PATHS and request.method in ("GET", "HEAD"):
         return Identity(ANONYMOUS, (UNAUTHENTICATED,))
@@ -70,7 +71,7 @@ def is_dashboard_path(path: str) -> bool:
 
 
 def session_halves(request: Request) -> tuple[str, str] | None:
-    """Return the key and the cookie of the request's session, or None if it names none."""
+    """Return the request's session key and cookie, or None if it does not use a session."""
     scheme, _, key = request.headers.get("authorization", "").partition(" ")
     if scheme != SESSION:
         return None
@@ -79,15 +80,15 @@ def session_halves(request: Request) -> tuple[str, str] | None:
 
 
 def cookie_name(request: Request) -> str:
-    """Return a name with the port in it: browsers keep cookies by host, and tunnels to two clusters share a host."""
+    """Return a name that includes the port: cookies are scoped by host, and tunnels to two clusters share a host."""
     port = request.headers.get("host", "").rpartition(":")[2]
     return f"__Host-orchestr8-{port if port.isascii() and port.isdecimal() else 443}"
 
 
 def is_from_browser(request: Request) -> bool:
-    """Return whether a browser sent the request with credentials that it adds by itself, whichever page asks.
+    """Return whether a browser sent the request with credentials that it attaches automatically, for any page.
 
-    It adds no bearer token, and a proxy such as ``kubectl proxy`` judges for itself.
+    Browsers never add a bearer token automatically, and a proxy such as ``kubectl proxy`` does its own checks.
     """
     headers = request.headers
     is_direct = "x-forwarded-for" not in headers and headers.get("authorization", "")[:7].lower() != "bearer "
@@ -96,11 +97,11 @@ def is_from_browser(request: Request) -> bool:
 
 def _check_origin(request: Request) -> None:
     if is_from_browser(request) and request.headers["origin"].partition("://")[2] != request.headers.get("host"):
-        raise Unauthenticated("a page of another site may not use this browser's login")
+        raise Unauthenticated("cross-origin requests may not use this browser's credentials")
 
 
 def with_default_group(identity: Identity) -> Identity:
-    """Add the group that every identity belongs to; ``system:anonymous``, which may be impersonated, has its own."""
+    """Add system:authenticated, or system:unauthenticated for ``system:anonymous`` (which may be impersonated)."""
     group = UNAUTHENTICATED if identity.user == ANONYMOUS else AUTHENTICATED
     if group in identity.groups:
         return identity
@@ -108,13 +109,14 @@ def with_default_group(identity: Identity) -> Identity:
 
 
 def impersonate(identity: Identity, headers: Mapping[str, str], view: View) -> Identity:
-    """Return the identity that the impersonation headers name, or ``identity`` itself without such headers.
+    """Return the impersonated identity, or ``identity`` itself if there are no impersonation headers.
 
-    ``Impersonate-User``, ``-Group`` (any number), ``-Uid`` and ``-Extra-KEY`` each need the verb ``impersonate``.
-    Raises BadRequest and Forbidden.
+    ``Impersonate-User``, ``-Group`` (repeatable), ``-Uid`` and ``-Extra-KEY`` each require the ``impersonate`` verb.
+    Raises BadRequest or Forbidden.
+
     Source: Kubernetes, "User Impersonation".
     """
-    if "\nimpersonate-" not in "\n".join(("", *headers)):  # no name of a header has a line break
+    if "\nimpersonate-" not in "\n".join(("", *headers)):  # header names cannot contain newlines
         return identity
     user, uid = headers.get(_USER, ""), headers.get(_UID, "")
     groups = _values(headers.get(_GROUP, ""))
@@ -122,7 +124,7 @@ def impersonate(identity: Identity, headers: Mapping[str, str], view: View) -> I
         unquote(name.removeprefix(_EXTRA)): _values(text) for name, text in headers.items() if name.startswith(_EXTRA)
     }
     if not user:
-        raise BadRequest("Impersonate-User is missing: groups, uid and extras are impersonated together with a user")
+        raise BadRequest("Impersonate-User is missing: it is required to impersonate groups, a uid or extras")
     required = [_user_attributes(user)]
     required += [Attributes("impersonate", resource="groups", name=group) for group in groups]
     if uid:
@@ -146,5 +148,5 @@ def _user_attributes(user: str) -> Attributes:
 
 
 def _service_account_groups(user: str) -> tuple[str, ...]:
-    """Return the groups that every service account is in, and none for other users."""
+    """Return the implicit groups of a service account, or none for any other user."""
     return account_groups(account[0]) if (account := account_named(user)) else ()

@@ -1,8 +1,8 @@
-"""Authorize requests by RBAC rules, and nodes also by what belongs to them; everything else is denied.
+"""Authorize requests with RBAC, and a node's requests also by object ownership. Everything else is denied.
 
-Everybody gets rules from bindings, ``orchestr8:viewers`` and nodes too; only ``system:masters`` need none. All bindings
-are indexed by subject at once, and the index is kept until a binding or a role changes; a request only looks up its own
-few names. The meaning of rules is in api/access/rules.py, the roles that every cluster has in
+All permissions come from bindings, including those of ``orchestr8:viewers`` and nodes; only ``system:masters`` needs
+none. The bindings are indexed by subject, and the index is cached until a binding or role changes, so a request only
+looks up its own user and groups. Rule matching is in api/access/rules.py, and the default roles are in
 controllers/default_roles.py.
 """
 
@@ -29,14 +29,15 @@ from orchestr8.rpc.service import NODES
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
-_REMEMBERED, _REMEMBERED_CHARS = 2_048, 512  # allowed kinds of requests, and the length of each
-_SCANNED_RULES = 32  # up to so many rules, a scan is faster than an index
+_CACHE_ENTRIES, _CACHE_ENTRY_CHARS = 2_048, 512  # cache of allowed requests: number of entries, and size of each
+_SCANNED_RULES = 32  # up to this many rules, a linear scan is faster than an index
 
 
 def check(identity: Identity, attributes: Attributes, view: View) -> None:
-    """Raise Forbidden, naming the user and the action, unless the request is allowed."""
-    # Clients ask for the same again and again. What a rule allows without a name, it allows for every name.
-    allowed, wanted = view.derived(_KINDS, _nothing_allowed_yet), attributes
+    """Raise Forbidden, with the user and the action, unless the request is allowed."""
+    # Clients repeat the same requests, so cache the result. A rule that allows a request without a name allows it for
+    # every name.
+    allowed, wanted = view.derived(_KINDS, _new_cache), attributes
     key = identity.user, identity.groups, wanted.verb, wanted.group, wanted.resource, wanted.subresource
     if (key, wanted.namespace) in allowed:
         return
@@ -44,13 +45,13 @@ def check(identity: Identity, attributes: Attributes, view: View) -> None:
         raise Forbidden(refusal_message(identity, attributes, view))
     nameless = msgspec.structs.replace(attributes, name="")
     if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
-        if len(allowed) >= _REMEMBERED:
+        if len(allowed) >= _CACHE_ENTRIES:
             allowed.clear()
-        if len(repr(key)) + len(wanted.namespace) <= _REMEMBERED_CHARS:
+        if len(repr(key)) + len(wanted.namespace) <= _CACHE_ENTRY_CHARS:
             allowed.add((key, wanted.namespace))
 
 
-def _nothing_allowed_yet(_view: View) -> set[Hashable]:
+def _new_cache(_view: View) -> set[Hashable]:
     return set()
 
 
@@ -59,23 +60,23 @@ def is_allowed(identity: Identity, attributes: Attributes, view: View) -> bool:
 
 
 def reason_allowed(identity: Identity, attributes: Attributes, view: View) -> str:
-    """Return what allows the request, in words for people, or "" when nothing does."""
+    """Return a human-readable description of what allows the request, or "" if nothing does."""
     for grant in grants(identity, attributes.namespace, view):
         if grant.allows(attributes):
             return grant.description
     node = requesting_node(identity)
-    return f"node {node}'s own" if node and belongs_to_node(node, attributes, view) else ""
+    return f"the object belongs to node {node}" if node and belongs_to_node(node, attributes, view) else ""
 
 
 def is_admin(identity: Identity, view: View) -> bool:
-    """Return whether the identity may do everything; required for what is as powerful, such as reading backups."""
+    """Return whether the identity has full access. Required for equally powerful actions, such as reading backups."""
     return is_allowed(identity, Attributes(ALL, ALL, ALL), view)
 
 
 def refusal_message(identity: Identity, attributes: Attributes, view: View) -> str:
-    """Explain the refusal; bindings that grant nothing because their role does not exist are named."""
-    empty = [grant.description for grant in grants(identity, attributes.namespace, view) if grant.rules is None]
-    hint = f"; there is no such role: {', '.join(empty[:3])}" if empty else ""
+    """Explain why a request was denied, and list any of the user's bindings whose role does not exist."""
+    dangling = [grant.description for grant in grants(identity, attributes.namespace, view) if grant.rules is None]
+    hint = f"; these bindings refer to a missing role: {', '.join(dangling[:3])}" if dangling else ""
     if not attributes.resource:
         return f'User "{identity.user}" cannot {attributes.verb} path "{attributes.path}"{hint}'
     group = f".{attributes.group}" if attributes.group else ""
@@ -89,9 +90,9 @@ def refusal_message(identity: Identity, attributes: Attributes, view: View) -> s
 
 @dataclass(frozen=True, eq=False)
 class Grant:
-    """Hold what one binding grants.
+    """The permissions that one binding grants.
 
-    ``rules`` is None when its role does not exist; ``description`` describes it for people.
+    ``rules`` is None if its role does not exist. ``description`` is a human-readable name for the binding.
     """
 
     rules: tuple[PolicyRule, ...] | None
@@ -107,7 +108,7 @@ class Grant:
 
 
 class _Rules:
-    """Identify the rules of one role by the object that holds them, as a key for the cache."""
+    """Cache key that compares a role's rules by identity."""
 
     __slots__ = ("rules",)
 
@@ -125,20 +126,20 @@ class _Rules:
 def _index(key: _Rules) -> RuleIndex:
     """Index the rules of one role.
 
-    The index survives changes of other roles and bindings: otherwise a user with twenty long roles would wait for all
-    of them after each change.
+    The index is cached across changes to other roles and bindings. Otherwise a user with twenty large roles would wait
+    for all of them to be reindexed after every change.
     """
     return RuleIndex(key.rules)
 
 
-# Administrators keep their rights whatever happens to roles and bindings, so that they can repair them.
+# Administrators keep their permissions regardless of roles and bindings, so that they can always repair those.
 _ADMIN_GRANT = Grant(ROLES["cluster-admin"].rules, f"member of {ADMINS}")
 _KINDS = frozenset({"ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"})
-_SubjectKey = tuple[str, str, str]  # User or Group, its name, the namespace in which it holds ("": everywhere)
+_SubjectKey = tuple[str, str, str]  # User or Group, name, namespace ("" for cluster-wide)
 
 
 def grants(identity: Identity, namespace: str, view: View) -> Iterator[Grant]:
-    """Yield every grant that counts for a request in ``namespace``, or for one outside of namespaces ("")."""
+    """Yield every grant that applies to a request in ``namespace``, or to a cluster-scoped request if it is ""."""
     if ADMINS in identity.groups:
         yield _ADMIN_GRANT
         return
@@ -154,7 +155,7 @@ def rules_of(identity: Identity, namespace: str, view: View) -> tuple[PolicyRule
 
 
 def role_rules(binding: RoleBinding | ClusterRoleBinding, view: View) -> tuple[PolicyRule, ...] | None:
-    """Return the rules of the role that the binding names, or None when the role does not exist."""
+    """Return the rules of the binding's role, or None if the role does not exist."""
     if binding.role_ref.kind == "Role":
         role = view.get(Role, binding.metadata.namespace, binding.role_ref.name)
         return role.rules if role is not None else None
@@ -169,21 +170,21 @@ def _by_subject(view: View) -> dict[_SubjectKey, list[Grant]]:
         role, meta = binding.role_ref, binding.metadata
         grant = Grant(role_rules(binding, view), f'{binding.kind} "{meta.name}" of {role.kind} "{role.name}"')
         for subject in binding.subjects:
-            by_subject.setdefault((*_name(subject, meta.namespace), meta.namespace), []).append(grant)
+            by_subject.setdefault((*_subject_name(subject, meta.namespace), meta.namespace), []).append(grant)
     return by_subject
 
 
-def _name(subject: Subject, namespace: str) -> tuple[str, str]:
-    """Return the subject's kind and name. A service account counts as the user that its tokens name.
+def _subject_name(subject: Subject, namespace: str) -> tuple[str, str]:
+    """Return the subject's kind and name. A service account is treated as the user that its tokens identify.
 
-    It belongs to the binding's ``namespace`` unless the subject names another.
+    A service account's namespace defaults to the binding's ``namespace``.
     """
     if subject.kind == "ServiceAccount":
         return "User", account_user(subject.namespace or namespace, subject.name)
     return subject.kind, subject.name
 
 
-LEASE_NAMESPACE = "kube-node-lease"  # the namespace of the nodes' leases
+LEASE_NAMESPACE = "kube-node-lease"
 
 _REFERENCED_KINDS = {
     "configmaps": "ConfigMap",
@@ -201,15 +202,17 @@ def requesting_node(identity: Identity) -> str:
 
 
 def belongs_to_node(node: str, attributes: Attributes, view: View) -> bool:
-    """Return whether the request is about an object that belongs to the node.
+    """Return whether the request is for an object that belongs to the node.
 
-    Its own are its Node and Lease, the pods bound to it, and what those pods refer to. The ClusterRole ``system:node``
-    says what a node may do to any object; admission/checks.py decides what it may write into its own.
+    A node owns its Node and Lease, the pods bound to it, and the objects that those pods reference. The ``system:node``
+    ClusterRole defines what a node may do to any object, and admission/checks.py restricts what it may write to its
+    own.
+
     Source: Kubernetes, "Using Node Authorization".
     """
     match (attributes.group, attributes.resource, attributes.subresource, attributes.verb):
         case ("", "nodes", "", "create"):
-            return True  # the name is not known yet: admission checks it
+            return True  # the name is not known yet; admission checks it
         case ("", "nodes", "" | "status", "update" | "patch"):
             return attributes.name == node
         case ("coordination.k8s.io", "leases", "", "create"):
@@ -236,7 +239,7 @@ def belongs_to_node(node: str, attributes: Attributes, view: View) -> bool:
 
 
 def _is_needed(node: str, key: Key, view: View) -> bool:
-    """Return whether a pod of the node needs the object, or whether every node needs it to pull images."""
+    """Return whether one of the node's pods references the object, or all nodes need it to pull images."""
     return key in registry_secrets(settings.cluster_settings(view)) or any(
         key in needed_objects(view, pod) for pod in view.pods_on(node)
     )

@@ -1,8 +1,8 @@
-"""Bound the time that one request may take, and extend it while an external server is asked.
+"""Request timeouts, which are extended while a webhook is being called.
 
-A request has a minute, as in Kubernetes: a small host can be busy for long. Without a leader it is refused after a few
-seconds already, so that its client can ask another master. A webhook has a timeout of its own, which users set: the
-request's deadline moves by the time that the webhook takes.
+As in Kubernetes, a request may take a minute, because a small host can stay busy for a long time. Without a leader it
+fails after a few seconds, so that the client can try another master. Webhooks have their own user-configured timeouts,
+so time spent in a webhook does not count towards the request's deadline.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None
 
 
 class RequestDeadline:
-    """Bound one request like trio.fail_after: the block raises trio.TooSlowError."""
+    """Timeout for one request. Like trio.fail_after, the block raises trio.TooSlowError."""
 
     __slots__ = ("_patience", "_scope", "_token")
 
     def __enter__(self) -> None:
         self._scope = trio.CancelScope(relative_deadline=limits.HTTP_REQUEST_SECONDS).__enter__()
         self._token = _scope.set(self._scope)
-        self._patience = patience_seconds.set(limits.NO_LEADER_SECONDS)
+        self._patience_token = patience_seconds.set(limits.NO_LEADER_SECONDS)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        patience_seconds.reset(self._patience)
+        patience_seconds.reset(self._patience_token)
         _scope.reset(self._token)
         self._scope.__exit__(kind, error, trace)
         if self._scope.cancelled_caught:
@@ -42,7 +42,7 @@ class RequestDeadline:
 
 @contextmanager
 def extend_deadline(seconds: float) -> Iterator[None]:
-    """Extend the request's deadline by the time that this block takes, at most by ``seconds``."""
+    """Extend the request's deadline by the duration of this block, up to ``seconds``."""
     scope, started = _scope.get(), trio.current_time()
     if scope is not None:
         scope.deadline += seconds

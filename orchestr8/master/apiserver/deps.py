@@ -1,4 +1,4 @@
-"""Declare what the API server needs from the rest of the master: the store, sessions to workers, time, names and so on.
+"""The API server's dependencies on the rest of the master: the store, worker sessions, the clock and so on.
 
 ``raft.store`` and ``master.nodes`` implement these protocols; tests pass fakes.
 """
@@ -31,9 +31,9 @@ from orchestr8.store.view import Change, View
 
 
 class WatchStream(Protocol):
-    """Yield batches of changes to a watch; ``anext`` raises Expired when the reader is too slow.
+    """Async iterator over batches of changes. ``anext`` raises Expired if the reader falls too far behind.
 
-    Every change up to ``revision`` that concerns the watch has been delivered.
+    Every change up to ``revision`` that matches the watch has been delivered.
     """
 
     revision: int
@@ -43,7 +43,7 @@ class WatchStream(Protocol):
 
 
 class ApiStore(Protocol):
-    """Read and write the replicated store. ``watch`` raises Expired when it cannot start at ``since_revision``."""
+    """The replicated store. ``watch`` raises Expired if it cannot start at ``since_revision``."""
 
     @property
     def revision(self) -> int: ...
@@ -54,7 +54,7 @@ class ApiStore(Protocol):
 
 
 class ClusterMasters(Protocol):
-    """List the cluster's masters and change their membership (master/masters.py)."""
+    """The cluster's masters and their membership (master/masters.py)."""
 
     async def describe(self) -> dict[str, Any]: ...
     def host_names(self) -> frozenset[str]: ...
@@ -64,7 +64,7 @@ class ClusterMasters(Protocol):
 
 
 class WorkerStream(Protocol):
-    """Exchange messages with a worker. ``receive`` raises trio.EndOfChannel after the last message."""
+    """Message stream to a worker. ``receive`` raises trio.EndOfChannel after the last message."""
 
     async def send(self, value: Any) -> None: ...
     async def send_eof(self) -> None: ...
@@ -72,26 +72,26 @@ class WorkerStream(Protocol):
 
 
 class BackupEndpoints(Protocol):
-    """Serve the paths below /orchestr8/v1/backups and the backups' part of /metrics (verbs/backups.py)."""
+    """Handler for /orchestr8/v1/backups and for the backup metrics in /metrics (verbs/backups.py)."""
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse: ...
     def metrics(self) -> str: ...
 
 
 class CertificateEndpoints(Protocol):
-    """Serve the paths below /orchestr8/v1/certificates (master/trust/operations.py)."""
+    """Handler for /orchestr8/v1/certificates (master/trust/operations.py)."""
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
 
 
 class UpgradeEndpoints(Protocol):
-    """Serve the paths below /orchestr8/v1/upgrade (master/upgrade/endpoints.py)."""
+    """Handler for /orchestr8/v1/upgrade (master/upgrade/endpoints.py)."""
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
 
 
 class Sessions(Protocol):
-    """Open streams to workers. Raises Unavailable when no master has a connection to ``node``."""
+    """Streams to workers. ``open_stream`` raises Unavailable if no master is connected to ``node``."""
 
     def open_stream(
         self, node: str, method: str, params: dict[str, Any]
@@ -99,7 +99,7 @@ class Sessions(Protocol):
 
 
 class AuditRecorder(Protocol):
-    """Record requests in the audit log (master/audit_log.py). ``record`` never waits."""
+    """The audit log (master/audit_log.py). ``record`` never blocks."""
 
     def record(self, entry: AuditEntry) -> None: ...
 
@@ -113,10 +113,10 @@ async def _no_status() -> RecentStatus:
 
 
 class TokenVerifier(Protocol):
-    """Authenticate bearer tokens."""
+    """Authenticator for bearer tokens."""
 
     def __call__(self, token: str, since: dt.datetime | None = None, /) -> Identity | None:
-        """Return the identity of a token, or None when it is not valid.
+        """Return the token's identity, or None if the token is invalid.
 
         A token that expired after ``since`` is still accepted.
         """
@@ -124,24 +124,24 @@ class TokenVerifier(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ApiDeps:
-    """Hold everything that the API server is given.
+    """All dependencies of the API server.
 
-    - ``trust`` has the CAs, which also sign tokens, and refuses revoked certificates.
-    - ``masters`` lists the masters and changes them; ``is_master(name)`` tells whether a certificate is one of theirs.
-    - ``status_fn`` returns a value for JSON.
-    - ``recent_status_fn`` returns the status of a moment ago, which costs little however many ask for it.
-    - ``doctor_fn`` has all hosts check themselves, and returns their report for JSON.
+    - ``trust`` holds the CAs, which also sign tokens, and rejects revoked certificates.
+    - ``masters`` lists and changes the masters; ``is_master(name)`` returns whether a name belongs to one.
+    - ``status_fn`` returns the cluster status as JSON-compatible data.
+    - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
+    - ``doctor_fn`` runs the checks on all hosts and returns the report as JSON-compatible data.
     - ``cluster_cidr`` and ``service_cidr`` look like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
-    - ``ready_fn`` returns the reason why this master may not serve, or "".
-    - ``replaced_fn`` returns the message for clients if this master was replaced by a recovery or a restore, or "".
-    - ``staleness_fn`` tells how old this master's state may be, ``quorum_fn`` whether anything can be written.
-    - ``dashboard_fn`` answers below /ui, to everybody.
-    - ``store_metrics_fn`` returns Prometheus text about the store; ``usage_fn`` returns what each node uses.
-    - ``quota_locks`` has a lock for each namespace whose quotas or budgets a write is charging.
-    - ``audit`` is None when no requests are recorded.
-    - ``routes`` answer below /orchestr8/v1/NAME, and authorize by themselves (own_routes.py).
-    - ``real`` is set where ``store`` is only a copy (master/whatif/). Webhooks are reached through it, as for dry runs.
+    - ``ready_fn`` returns why this master is not ready, or "".
+    - ``replaced_fn`` returns a message for clients if a recovery or restore has replaced this master, or "".
+    - ``staleness_fn`` returns how stale this master's state may be, and ``quorum_fn`` whether writes are possible.
+    - ``dashboard_fn`` serves /ui, without authentication.
+    - ``store_metrics_fn`` returns the store's Prometheus metrics, and ``usage_fn`` each node's resource usage.
+    - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
+    - ``audit`` is None if audit logging is disabled.
+    - ``routes`` serve /orchestr8/v1/NAME and do their own authorization (own_routes.py).
+    - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
     store: ApiStore

@@ -1,7 +1,7 @@
-"""Serve the discovery and OpenAPI documents, in the aggregated form (kubectl) and as one document per group.
+"""Serve the discovery and OpenAPI documents, both in the aggregated form that kubectl uses and per group.
 
-The documents are built from the kinds that are served at the moment, and cached until a custom resource definition
-changes.
+The documents are built from the currently served kinds, and cached until a custom resource definition changes.
+
 Source: Kubernetes, "The Kubernetes API", section on discovery.
 """
 
@@ -26,22 +26,22 @@ from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
 
-# The Kubernetes API whose kinds and fields the models follow.
+# The Kubernetes API version that the models follow.
 _API_MAJOR, _API_MINOR = 1, 37
 _AGGREGATED = "apidiscovery.k8s.io"
 _AGGREGATED_KIND = "APIGroupDiscoveryList"
-_AGGREGATED_VERSIONS = ("v2", "v2beta1")  # the same documents; older clients know only the second
-_CACHED_DOCUMENTS = 8  # more than one set of kinds is only asked for while definitions change
+_AGGREGATED_VERSIONS = ("v2", "v2beta1")  # same content; older clients only support v2beta1
+_CACHED_DOCUMENTS = 8  # several sets of kinds are only in use while definitions are changing
 _OPENAPI_V2_ACCEPTED = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
-_OPENAPI_V2_TYPE = _OPENAPI_V2_ACCEPTED.replace("@", ".")  # clients do not accept the name that they ask for
+_OPENAPI_V2_TYPE = _OPENAPI_V2_ACCEPTED.replace("@", ".")  # clients reject the type that they requested
 _OPENAPI_V2_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _BUILT_IN = ServedKinds(())
 
 
 def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVersions = ()) -> Response | None:
-    """Return the response for a discovery path, or None for any other path. ``remote`` is what other servers add.
+    """Return the response for a discovery path, or None for other paths. ``remote`` holds the aggregated groups.
 
-    Raises NotFound below /apis and /openapi.
+    Raises NotFound for unknown paths under /apis and /openapi.
     """
     parts = [part for part in request.path.split("/") if part]
     aggregated = _aggregated_version(request)
@@ -49,9 +49,9 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVe
         case ["version"]:
             return json_response(version_info())
         case ["api"] if aggregated:
-            return _aggregated_answer(served, (), aggregated, core=True)
+            return _aggregated_response(served, (), aggregated, core=True)
         case ["apis"] if aggregated:
-            return _aggregated_answer(served, remote, aggregated, core=False)
+            return _aggregated_response(served, remote, aggregated, core=False)
         case ["api"]:
             return json_response({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
         case ["apis"]:
@@ -81,16 +81,16 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVe
 
 
 def _aggregated_version(request: Request) -> str:
-    """Return the first version of the aggregated form that both sides know, or "" for the plain documents."""
+    """Return the first aggregated discovery version that both sides support, or "" for the legacy documents."""
     for part in request.headers.get("accept", "").split(","):
-        parameters = dict(piece.strip().partition("=")[::2] for piece in part.split(";")[1:])
+        parameters = dict(parameter.strip().partition("=")[::2] for parameter in part.split(";")[1:])
         requested = (parameters.get("g"), parameters.get("as"))
         if requested == (_AGGREGATED, _AGGREGATED_KIND) and parameters.get("v") in _AGGREGATED_VERSIONS:
             return parameters["v"]
     return ""
 
 
-def _aggregated_answer(served: ServedKinds, remote: RemoteVersions, version: str, *, core: bool) -> Response:
+def _aggregated_response(served: ServedKinds, remote: RemoteVersions, version: str, *, core: bool) -> Response:
     content_type = f"application/json;g={_AGGREGATED};v={version};as={_AGGREGATED_KIND}"
     return Response(body=_aggregated(served, remote, version, core), content_type=content_type)
 
@@ -134,14 +134,14 @@ def _openapi_v3_index(served: ServedKinds, remote: RemoteVersions) -> bytes:
     return msgspec.json.encode({"paths": paths})
 
 
-@lru_cache(1)  # it has megabytes
+@lru_cache(1)  # the document is several megabytes
 def _swagger(served: ServedKinds) -> bytes:
     return swagger.text(served.custom)
 
 
 @lru_cache(_CACHED_DOCUMENTS)
 def _groups(served: ServedKinds, remote: RemoteVersions = ()) -> tuple[str, ...]:
-    """List every group but the core one, including groups that only the body of a subresource belongs to."""
+    """List all groups except the core group, including those that only a subresource's body belongs to."""
     groups = {kind.group for kind in served.kinds} | {sub.group for kind in served.kinds for sub in kind.subresources}
     return tuple(dict.fromkeys((*sorted(groups - {""}), *(each.group for each in remote))))
 
@@ -211,9 +211,9 @@ def _aggregated(served: ServedKinds, remote: RemoteVersions, version: str, core:
 
 
 def _aggregated_group(served: ServedKinds, remote: RemoteVersions, group: str) -> dict[str, Any]:
-    of_others = {each.version: each.discovery for each in remote if each.group == group}
+    remote_entries = {each.version: each.discovery for each in remote if each.group == group}
     versions = [
-        of_others.get(version)
+        remote_entries.get(version)
         or {
             "version": version,
             "freshness": "Current",
@@ -247,11 +247,13 @@ def _aggregated_subresource(sub: Subresource) -> dict[str, Any]:
 
 @lru_cache(_CACHED_DOCUMENTS)
 def _openapi_v2_document(served: ServedKinds) -> bytes:
-    """Return the OpenAPI v2 document in protobuf, which kubectl before 1.27 reads before it sends a file.
+    """Return the OpenAPI v2 document in protobuf, which kubectl before 1.27 fetches before it sends a manifest.
 
-    It has no schemas, only a PATCH of every kind with the parameters that such clients look for. So they check nothing
-    themselves and leave it to the server, as newer ones do. Schemas are in its JSON and in version 3.
-    Source: the OpenAPI Initiative's specification 2.0 in gnostic's ``OpenAPIv2.proto``, whose field numbers are used.
+    It has no schemas, only a PATCH operation for each kind with the parameters that those clients look for. This makes
+    them skip client-side validation and rely on the server, like newer clients. The schemas are in the JSON form and in
+    OpenAPI v3.
+
+    Source: OpenAPI 2.0, with the field numbers from gnostic's ``OpenAPIv2.proto``.
     """
     info = _message((1, "orchestr8"), (2, __version__))
     paths = _message(*((2, _path(kind)) for kind in served.kinds))
@@ -267,13 +269,13 @@ def _path(kind: Kind) -> bytes:
 
 
 def _parameter(name: str) -> bytes:
-    """Describe a query parameter, inside the three messages that say so."""
+    """Encode a query parameter, nested in its three wrapper messages."""
     query = _message((2, "query"), (4, name), (6, "string"))
     return _message((1, _message((2, _message((3, query))))))
 
 
 def _message(*fields: tuple[int, str | bytes]) -> bytes:
-    """Encode a message of ``fields``, each a number and a value; all values are texts or messages."""
+    """Encode a message from (field number, value) pairs. Every value is a string or an encoded message."""
     packed = bytearray()
     for number, value in fields:
         data = value.encode() if isinstance(value, str) else value

@@ -1,7 +1,8 @@
-"""Turn one request into one response, without any socket: authenticate, parse the path, authorize, then run the verb.
+"""Handle one request, independently of the transport: authenticate, parse the path, authorize and run the verb.
 
-Every error becomes a Kubernetes Status here. An unexpected exception is logged, counted and answered with 500, because
-clients send requests again: one that triggers a bug must not be able to stop one master after the other.
+Every error is converted to a Kubernetes Status here. An unexpected exception is logged, counted and returned as a 500
+instead of crashing the process. Clients retry on other masters, so a request that triggers a bug could otherwise take
+down all masters in turn.
 """
 
 from __future__ import annotations
@@ -75,12 +76,12 @@ from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.audit_log import audit_entry, is_recorded
 
 _READS = ("get", "list", "watch")
-_PROCESS_PATHS = ("/healthz", "/livez", "/metrics")  # a replaced master still answers these
-_ON_COLLECTIONS = ("list", "deletecollection")
+_PROCESS_PATHS = ("/healthz", "/livez", "/metrics")  # still served by a replaced master
+_COLLECTION_VERBS = ("list", "deletecollection")
 
 
 class ApiHandler:
-    """Serve the API of one master. A transport, a simulation or a test needs only ``handle``."""
+    """The API of one master. Transports, simulations and tests only need ``handle``."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
@@ -97,35 +98,36 @@ class ApiHandler:
 
     @cached_property
     def _executor(self) -> FairExecutor:
-        """Return the executor, which trio keeps for good: a handler of inner requests alone must not make one."""
+        """Return the executor, creating it lazily: trio never releases it, and inner requests do not need it."""
         return FairExecutor(self._deps.clock.processor_seconds)
 
     async def handle(self, request: Request, *, inner: bool = False) -> AnyResponse:
-        """Return the response to a request; never raise because of what the request says.
+        """Return the response to a request. No request content can make this raise.
 
-        A stream in the response may raise Orchestr8Error and ClientGone while it runs. An ``inner`` request is sent
-        on behalf of another one, and runs in that one's turns.
+        A stream in the response may raise Orchestr8Error or ClientGone while it runs. An ``inner`` request is made on
+        behalf of another request, and is scheduled as part of it.
         """
-        began = trio.current_time()
+        started = trio.current_time()
         target: ResourceTarget | None = None
-        run = _at_once if inner else self._executor.run
+        run = _run_directly if inner else self._executor.run
         try:
-            self._refuse_if_replaced(request)
+            self._reject_if_replaced(request)
             with RequestDeadline():
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
                 request = msgspec.structs.replace(request, identity=identity)
                 is_aggregated = self._aggregator.concerns(request)
-                target = None if is_aggregated else await self._target(request.path)
+                target = None if is_aggregated else await self._parse_target(request.path)
                 flow = classify(request, target, self._deps.store.view())
                 if is_aggregated:
-                    response = await run(flow, self._aggregated(request))
+                    response = await run(flow, self._handle_aggregated(request))
                 elif target is None:
-                    response = await run(flow, self._path(request))
+                    response = await run(flow, self._handle_path(request))
                 else:
-                    # When another master stops, all its watches come here at once: none of them may be refused.
+                    # When another master stops, all its watches reconnect here at once, and none of them may be
+                    # rejected.
                     refusable = not is_stream(request, target)
-                    work = self._resource(request, target, identity)
+                    work = self._handle_resource(request, target, identity)
                     response = await run(flow, work, refusable=refusable)
                 if target is not None and isinstance(target.kind, CustomKind) and target.kind.deprecation:
                     response = with_headers(response, warning_headers((target.kind.deprecation,)))
@@ -135,38 +137,40 @@ class ApiHandler:
             response = error_response(error, target.status_subject if target is not None else NO_SUBJECT)
         except trio.TooSlowError:
             timeout = DeadlineExceeded(
-                f"no answer within {limits.HTTP_REQUEST_SECONDS} s; a write may have been done: read before you repeat"
+                f"the request timed out after {limits.HTTP_REQUEST_SECONDS} s; a write may still have been applied, "
+                "so check before retrying"
             )
             response = error_response(timeout, target.status_subject if target is not None else NO_SUBJECT)
-        except Exception as error:  # noqa: BLE001 - see the head of this file
+        except Exception as error:  # noqa: BLE001 - see the module docstring
             response = error_response(self._internal_error(request, error))
         if request.headers.get("user-agent", "").startswith(_OUR_CLIENT):
             response = with_headers(response, ((_MASTERS_HEADER, self._deps.masters.fingerprint()),))
         if self._deps.audit is not None and is_recorded(request, target):
             response = await self._with_audit_record(self._deps.audit, request, target, response)
         self._paths.metrics.requests.count(
-            request, target, getattr(response, "status", 101), trio.current_time() - began
+            request, target, getattr(response, "status", 101), trio.current_time() - started
         )
         return self._guarded(request, response)
 
     async def run(self) -> None:
-        """Check open streams again and again, until cancelled."""
+        """Reauthorize open streams periodically, until cancelled."""
         await self._reauthorizer.run(self._deps.trust.wait_changed)
 
     def check_before_body(self, request: Request) -> bool:
-        """Raise Unauthenticated when the body of ``request``, which has not been read yet, is not worth reading.
+        """Authenticate a request before its body is read. Raises Unauthenticated.
 
-        Return whether to drop it: no path that is open to strangers needs one, and theirs would take users' room.
+        Return whether to discard the body. No anonymous path needs one, and anonymous bodies would use up the memory
+        budget of authenticated users.
         """
         return bool(self._deps.replaced_fn()) or self._is_anonymous(request)
 
     def _is_anonymous(self, request: Request) -> bool:
         return authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust).user == ANONYMOUS
 
-    def _refuse_if_replaced(self, request: Request) -> None:
-        """Send the client to another master if this master's state is obsolete.
+    def _reject_if_replaced(self, request: Request) -> None:
+        """Direct the client to another master if this master's state is obsolete.
 
-        This comes before authentication, because the obsolete state does not know accounts that were created since.
+        This runs before authentication, because the obsolete state lacks accounts that were created later.
         """
         reason = self._deps.replaced_fn()
         if not reason or request.path in _PROCESS_PATHS:
@@ -176,7 +180,7 @@ class ApiHandler:
                 raise MasterReplaced(reason)
         raise MasterReplaced("this master was replaced: use another master")
 
-    async def _path(self, request: Request) -> AnyResponse:
+    async def _handle_path(self, request: Request) -> AnyResponse:
         if self._deps.dashboard_fn is not None and is_dashboard_path(request.path):
             return await self._deps.dashboard_fn(request)
         name, *rest = request.path.removeprefix(OWN_API).rstrip("/").split("/")
@@ -188,8 +192,8 @@ class ApiHandler:
 
     # -- resources ------------------------------------------------------------------------------------
 
-    async def _target(self, path: str) -> ResourceTarget | None:
-        """Parse the path. A custom kind that this master does not know is looked up again after a read barrier."""
+    async def _parse_target(self, path: str) -> ResourceTarget | None:
+        """Parse the path. For an unknown custom kind, retry after a read barrier."""
         find_kind = partial(self._catalog.find, self._deps.store.view())
         try:
             return resource_target(path, find_kind)
@@ -199,7 +203,7 @@ class ApiHandler:
         await self._deps.store.read_barrier()
         return resource_target(path, partial(self._catalog.find, self._deps.store.view()))
 
-    async def _resource(self, request: Request, target: ResourceTarget, identity: Identity) -> AnyResponse:
+    async def _handle_resource(self, request: Request, target: ResourceTarget, identity: Identity) -> AnyResponse:
         verb = verb_of(request, target)
         authorization.check(identity, _attributes(target, verb, request), self._deps.store.view())
         if target.kind.group == METRICS:
@@ -215,48 +219,52 @@ class ApiHandler:
         if not target.kind.stored:
             return await reviews.review(target, request, identity, self._deps.store.view())
         if is_stream(request, target):
-            return await self._stream(request, target, identity, verb)
-        metadata_form = None if verb in _ON_COLLECTIONS else requested_metadata(request)
+            return await self._handle_stream(request, target, identity, verb)
+        metadata_form = None if verb in _COLLECTION_VERBS else requested_metadata(request)
         if verb not in _READS and target.kind.conversion is not None:
             target = local_conversion.stored_target(target)
-            response = local_conversion.translate_response(target, await self._verb(request, target, verb))
+            response = local_conversion.translate_response(target, await self._dispatch_verb(request, target, verb))
         else:
-            response = await self._verb(request, target, verb)
+            response = await self._dispatch_verb(request, target, verb)
         if metadata_form is not None and isinstance(response, Response):
             return metadata_form.response(response)
         return response
 
-    async def _stream(self, request: Request, target: ResourceTarget, identity: Identity, verb: str) -> AnyResponse:
+    async def _handle_stream(
+        self, request: Request, target: ResourceTarget, identity: Identity, verb: str
+    ) -> AnyResponse:
         self._stream_limiter.check(identity)
         if target.subresource in (*_CONNECTING, PROXY):
             await self._objects.admission(target, identity, dry_run=False).connect(request)
-        return self._as_stream(request, await self._verb(request, target, verb), _attributes(target, verb, request))
+        return self._as_stream(
+            request, await self._dispatch_verb(request, target, verb), _attributes(target, verb, request)
+        )
 
-    async def _aggregated(self, request: Request) -> AnyResponse:
+    async def _handle_aggregated(self, request: Request) -> AnyResponse:
         return self._as_stream(request, await self._aggregator.answer(request), aggregated.attributes(request))
 
     def _as_stream(self, request: Request, response: AnyResponse, needed: Attributes | None) -> AnyResponse:
-        """Count the response's stream while it is open, and end it when its client has lost the right to it."""
+        """Count the response's stream while it is open, and close it if the client loses permission."""
         if isinstance(response, RelayedResponse) and is_from_browser(request):
             response = with_headers(response, (_SANDBOX,))
-        return self._reauthorizer.end_when_refused(
+        return self._reauthorizer.close_when_denied(
             self._stream_limiter.count_while_open(request.identity, response),
-            partial(self._check_again, request, needed, self._deps.clock.now()),
+            partial(self._reauthorize, request, needed, self._deps.clock.now()),
         )
 
-    def _check_again(self, request: Request, needed: Attributes | None, since: dt.datetime) -> None:
-        """Raise unless the client that opened a stream at ``since`` would be allowed to open it now.
+    def _reauthorize(self, request: Request, needed: Attributes | None, since: dt.datetime) -> None:
+        """Raise unless the client that opened a stream at ``since`` would still be allowed to open it.
 
-        It does not matter that its token has expired in the meantime.
+        A token that has expired since then is still accepted.
         """
-        self._refuse_if_replaced(request)
+        self._reject_if_replaced(request)
         deps, view = self._deps, self._deps.store.view()
         identity = authenticate(request, lambda token: deps.verifier(token, since), deps.is_master, deps.trust)
         identity = impersonate(identity, request.headers, view)
         if needed is not None:
             authorization.check(identity, needed, view)
 
-    async def _verb(self, request: Request, target: ResourceTarget, verb: str) -> AnyResponse:
+    async def _dispatch_verb(self, request: Request, target: ResourceTarget, verb: str) -> AnyResponse:
         match target.subresource, verb:
             case "", "list":
                 return await lists.list_collection(self._deps, target, request)
@@ -303,7 +311,7 @@ class ApiHandler:
     async def _with_audit_record(
         self, audit: AuditRecorder, request: Request, target: ResourceTarget | None, response: AnyResponse
     ) -> AnyResponse:
-        """Record the request in the audit log, and add the record's id to the response."""
+        """Record the request in the audit log, and add the entry's id to the response."""
         authenticated_user = request.identity.user
         if not authenticated_user or "impersonate-user" in request.headers:
             try:
@@ -312,7 +320,7 @@ class ApiHandler:
                 ).user
             except Unauthenticated:
                 return response
-        if authenticated_user == ANONYMOUS:  # else anybody could push the records of others out of the log
+        if authenticated_user == ANONYMOUS:  # anonymous clients could otherwise push other entries out of the log
             return response
         deps, id_ = self._deps, self._deps.names.uid()
         now, revision, dry_run = deps.clock.now(), deps.store.revision, await is_dry_run(request)
@@ -333,7 +341,7 @@ class ApiHandler:
     # -- unexpected errors ----------------------------------------------------------------------------
 
     def _guarded(self, request: Request, response: AnyResponse) -> AnyResponse:
-        """Handle unexpected errors of a stream too, which runs after ``handle`` has returned."""
+        """Wrap a stream, which runs after ``handle`` returns, so that its unexpected errors are handled too."""
         if isinstance(response, Response):
             return response
         return msgspec.structs.replace(response, run=self._guard(request, response.run))
@@ -351,27 +359,29 @@ class ApiHandler:
 
     def _internal_error(self, request: Request, error: Exception) -> Orchestr8Error:
         self._paths.metrics.requests.internal_errors += 1
-        get_logger().error("unforeseen error", method=request.method, path=request.path, exc_info=error)
-        return Orchestr8Error("an internal error occurred; the master's log has the details")
+        get_logger().error("unexpected error", method=request.method, path=request.path, exc_info=error)
+        return Orchestr8Error("an internal error occurred; see the master's log for details")
 
 
-_CONNECTING = ("attach", "exec", "portforward")  # a WebSocket starts as a GET, but it may change something
-# Without it, a page that a pod serves would be of the API's own site, and could use the browser's certificate.
+_CONNECTING = ("attach", "exec", "portforward")  # a WebSocket starts as a GET, but can modify state
+# Without this header, a page served by a pod would share the API's origin and could use the browser's certificate.
 _SANDBOX = ("content-security-policy", "sandbox allow-scripts allow-forms allow-downloads")
 _OUR_CLIENT = "orchestr8/"
 _AUDIT_ID_HEADER = "audit-id"
-_MASTERS_HEADER = "orchestr8-masters"  # tells our command line to look up the masters again
+_MASTERS_HEADER = "orchestr8-masters"  # a changed value makes our CLI refresh its list of masters
 
 
-async def _at_once(flow: RequestFlow, work: Coroutine[Any, Any, AnyResponse], *, refusable: bool = True) -> AnyResponse:
+async def _run_directly(
+    flow: RequestFlow, work: Coroutine[Any, Any, AnyResponse], *, refusable: bool = True
+) -> AnyResponse:
     return await work
 
 
 def _attributes(target: ResourceTarget, verb: str, request: Request) -> Attributes:
-    """Describe the request for the access rules.
+    """Return the request's authorization attributes.
 
-    A list that selects one name counts as a request for that object, and a Namespace as being inside itself, so that
-    rules can allow them.
+    A list that selects a single name counts as a request for that object, and a Namespace counts as being in itself, so
+    that rules can grant access to them.
     """
     name, node = target.name, ""
     if verb in ("list", "watch") and request.query.text("fieldSelector"):

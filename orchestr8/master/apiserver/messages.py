@@ -1,7 +1,7 @@
-"""Define the requests and responses of the API server as plain values, independent of any socket.
+"""Transport-independent request and response types of the API server.
 
-The transport (transport/) builds a ``Request`` from what a client sent and writes the response; the simulation and unit
-tests use these values directly. A ``Request`` is complete: its body has been read, and its size has been checked.
+The transport (transport/) builds a ``Request`` from the client's data and writes the response. Simulations and unit
+tests use these types directly. A ``Request`` is complete: its body has been read and checked against the size limit.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ BodyType = TypeVar("BodyType")
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
-VALUE_SEPARATOR = "\n"  # joins the values of a repeated Impersonate- header, which may contain commas
+VALUE_SEPARATOR = "\n"  # joins repeated Impersonate- headers, whose values may contain commas
 
 
 class ClientGone(Exception):
-    """Stop writing: the client closed its connection or did not read in time."""
+    """The client closed the connection or did not read in time, so writing must stop."""
 
 
 class HttpError(Orchestr8Error):
-    """Refuse a request with a status that only HTTP has, such as 405 or 415.
+    """An error with an HTTP-specific status, such as 405 or 415.
 
     ``reason`` is a Kubernetes StatusReason.
     """
@@ -47,9 +47,9 @@ ClientCertificate = PeerCertificate
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Identify who sent a request.
+    """The identity of a request's sender.
 
-    ``groups`` contains system:authenticated once the request is authenticated; ``extra`` has further attributes.
+    ``groups`` includes system:authenticated once the request is authenticated. ``extra`` holds additional attributes.
     """
 
     user: str
@@ -62,9 +62,9 @@ NOBODY = Identity("")
 
 
 class Query:
-    """Hold the decoded query parameters in their order; ``raw`` is the query string as it was sent.
+    """Decoded query parameters, in order. ``raw`` is the original query string.
 
-    The methods raise BadRequest for a value that cannot be read.
+    The methods raise BadRequest for an invalid value.
     """
 
     __slots__ = ("_first", "_pairs", "raw")
@@ -81,7 +81,7 @@ class Query:
         try:
             pairs = urllib.parse.parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=256)
         except ValueError as error:
-            raise BadRequest(f"the query string cannot be read: {error}") from error
+            raise BadRequest(f"invalid query string: {error}") from error
         return cls(tuple(pairs), text)
 
     def __iter__(self) -> Iterator[tuple[str, str]]:
@@ -94,7 +94,7 @@ class Query:
         return tuple(value for key, value in self._pairs if key == name) if name in self._first else ()
 
     def flag(self, name: str, default: bool = False) -> bool:
-        """Parse a boolean as Go does: present without a value, "1" and "true" are true."""
+        """Parse a boolean as Go does: an empty value, "1", "t" and "true" are true."""
         value = self._first.get(name)
         if value is None:
             return default
@@ -102,15 +102,15 @@ class Query:
             return True
         if value.lower() in ("0", "f", "false"):
             return False
-        raise BadRequest(f"{name}={value}: give true or false")
+        raise BadRequest(f"{name}={value}: must be true or false")
 
     def number(self, name: str) -> int | None:
-        """Parse a whole number that is not negative; None when it is absent or empty."""
+        """Parse a non-negative integer. Return None if it is absent or empty."""
         value = self.text(name)
         if not value:
             return None
         if not value.isascii() or not value.isdecimal() or len(value) > 18:
-            raise BadRequest(f"{name}={value}: give a whole number that is not negative")
+            raise BadRequest(f"{name}={value}: must be a non-negative integer")
         return int(value)
 
 
@@ -118,10 +118,11 @@ _NO_QUERY = Query()
 
 
 class Request(msgspec.Struct, frozen=True):
-    """Hold one HTTP request.
+    """One HTTP request.
 
-    ``path`` is decoded and has no query; the names of ``headers`` are in lower case. ``upgrade`` asks for a WebSocket,
-    ``spdy`` for SPDY/3.1, as older versions of kubectl do. The handler fills in ``identity``.
+    ``path`` is decoded and excludes the query. Header names are in lower case. ``upgrade`` means that the client
+    requests a WebSocket, and ``spdy`` that it requests SPDY/3.1, as older versions of kubectl do. The handler fills in
+    ``identity``.
     """
 
     method: str
@@ -136,11 +137,11 @@ class Request(msgspec.Struct, frozen=True):
     identity: Identity = NOBODY
 
     def json(self, shape: type[BodyType]) -> BodyType:
-        """Decode a body that is not a Kubernetes object; an empty one counts as ``{}``. Raises BadRequest."""
+        """Decode a body that is not a Kubernetes object. An empty body counts as ``{}``. Raises BadRequest."""
         try:
             return msgspec.json.decode(self.body or b"{}", type=shape)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            raise BadRequest(f"the body cannot be read: {error}") from error
+            raise BadRequest(f"invalid request body: {error}") from error
 
     @property
     def subprotocols(self) -> tuple[str, ...]:
@@ -149,7 +150,7 @@ class Request(msgspec.Struct, frozen=True):
 
 
 class Response(msgspec.Struct, frozen=True):
-    """Hold a complete response."""
+    """A complete response."""
 
     status: int = 200
     body: bytes = b""
@@ -162,9 +163,10 @@ def json_response(value: Any) -> Response:
 
 
 class EagerSend(msgspec.Struct, frozen=True):
-    """Send the parts of a stream, and let any task try that without waiting, between two calls.
+    """A stream's send function, plus ``offer``, a non-blocking send that any task may use between two calls.
 
-    ``offer`` returns None when everything has left. Otherwise the next call must be with what it returns, even b"".
+    ``offer`` returns None if all data was sent. Otherwise the next call must send the remainder that it returns, even
+    if that is b"".
     """
 
     send: Send
@@ -175,9 +177,9 @@ class EagerSend(msgspec.Struct, frozen=True):
 
 
 class StreamResponse(msgspec.Struct, frozen=True):
-    """Hold a response whose length is not known.
+    """A response of unknown length.
 
-    ``run`` writes it, and is cancelled when the client disconnects or the server stops.
+    ``run`` writes the body, and is cancelled when the client disconnects or the server stops.
     """
 
     run: Callable[[Send], Awaitable[None]]
@@ -187,9 +189,9 @@ class StreamResponse(msgspec.Struct, frozen=True):
 
 
 class Relay(msgspec.Struct, frozen=True):
-    """Write the response of another server: ``begin`` takes its status and headers once, ``send`` its body.
+    """Writer for another server's response. Call ``begin`` once with the status and headers, then ``send``.
 
-    ``switch`` takes the headers of a 101 instead, and returns the client's connection as plain bytes.
+    For a 101 response, call ``switch`` with the headers instead; it returns the client's connection as a byte stream.
     """
 
     begin: Callable[[int, Headers], Awaitable[None]]
@@ -198,10 +200,10 @@ class Relay(msgspec.Struct, frozen=True):
 
 
 class RelayedResponse(msgspec.Struct, frozen=True):
-    """Hold a response that another server gives, which must not look complete when it breaks off.
+    """A response relayed from another server. If it is interrupted, it must not appear complete to the client.
 
-    ``run`` is like that of a ``StreamResponse``. ``headers`` are added to the server's own. ``status`` is what the
-    audit log says: the request was passed on.
+    ``run`` works as in ``StreamResponse``. ``headers`` are added to the other server's headers. ``status`` is only used
+    for the audit log, where it means that the request was forwarded.
     """
 
     run: Callable[[Relay], Awaitable[None]]
@@ -210,20 +212,20 @@ class RelayedResponse(msgspec.Struct, frozen=True):
 
 
 class ClientSocket(Protocol):
-    """Exchange the messages of one WebSocket."""
+    """The server's end of a WebSocket."""
 
     async def receive(self) -> bytes | None:
-        """Return the next message, at most ``HTTP_SOCKET_MESSAGE_BYTES`` long, or None when the client has closed."""
+        """Return the next message (at most ``HTTP_SOCKET_MESSAGE_BYTES``), or None if the client has closed."""
         ...
 
     async def send(self, message: bytes) -> None: ...
 
 
 class SocketResponse(msgspec.Struct, frozen=True):
-    """Hold a WebSocket that stays open until ``run`` returns.
+    """A WebSocket that stays open until ``run`` returns.
 
-    For a request that asked for SPDY, ``run`` gets plain bytes in pieces as they arrive. ``report_end`` tells the
-    client why ``run`` was cancelled, if the protocol has a message for that.
+    For a SPDY request, ``run`` receives raw chunks of bytes as they arrive. ``report_end`` sends the client the reason
+    why ``run`` was cancelled, if the protocol supports that.
     """
 
     run: Callable[[ClientSocket], Awaitable[None]]
@@ -233,4 +235,4 @@ class SocketResponse(msgspec.Struct, frozen=True):
 
 AnyResponse = Response | StreamResponse | RelayedResponse | SocketResponse
 Handler = Callable[[Request], Awaitable[AnyResponse]]
-BeforeBodyCheck = Callable[[Request], bool]  # True: the body is read and dropped
+BeforeBodyCheck = Callable[[Request], bool]  # True: read and discard the body

@@ -1,4 +1,4 @@
-"""Read and write objects from within a master by ordinary requests, which are authorized, admitted and audited."""
+"""Read and write objects from inside a master, through normal requests that are authorized, admitted and audited."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.store.view import View
 
 Document = dict[str, Any]
-SendRequest = Callable[[str, str, str, bytes, str], Awaitable[AnyResponse]]  # as Call.api
+SendRequest = Callable[[str, str, str, bytes, str], Awaitable[AnyResponse]]  # same signature as Call.api
 
 
 class Refused(HttpError):
-    """Raised for a request that the API has refused. ``causes`` name the fields."""
+    """The API rejected a request. ``causes`` lists the offending fields."""
 
     def __init__(self, response: Response) -> None:
         status = msgspec.json.decode(response.body)
@@ -35,7 +35,7 @@ class Refused(HttpError):
 
 
 class ObjectClient:
-    """Sends requests about single objects. ``warnings`` has those of the last answer."""
+    """Client for requests on single objects. ``warnings`` holds the warnings of the last response."""
 
     def __init__(self, deps: ApiDeps, send: SendRequest) -> None:
         self._deps = deps
@@ -45,7 +45,7 @@ class ObjectClient:
 
     @classmethod
     def acting_as(cls, deps: ApiDeps, identity: Identity) -> ObjectClient:
-        """Return a client with the rights that ``identity`` has at the time of each request."""
+        """Return a client that uses the permissions that ``identity`` has at the time of each request."""
         handler = ApiHandler(replace(deps, verifier=lambda *_: identity, routes={}))
 
         async def send(method: str, path: str, query: str, body: bytes, content_type: str) -> AnyResponse:
@@ -55,29 +55,31 @@ class ObjectClient:
         return cls(deps, send)
 
     def target(self, api_version: str, kind: str, namespace: str, name: str) -> ResourceTarget:
-        """Return where such an object belongs. Raises BadRequest for a kind that is not stored here."""
+        """Return the target for such an object. Raises BadRequest if the cluster does not store its kind."""
         served = self._catalog.served(self._deps.store.view()).kinds
         found = next((each for each in served if (each.api_version, each.kind) == (api_version, kind)), None)
         if found is None or not found.stored:
-            raise BadRequest(f"this cluster stores no {kind[:80]} of {api_version[:80]}: check apiVersion and kind")
+            raise BadRequest(
+                f"this cluster does not store {kind[:80]} in {api_version[:80]}: check apiVersion and kind"
+            )
         for field, text in (("name", name), ("namespace", namespace)):
             if "/" in text or text in (".", ".."):
-                raise BadRequest(f"metadata.{field} {text[:80]!r}: a name is no path")
+                raise BadRequest(f"metadata.{field} {text[:80]!r}: must not contain '/' or be '.' or '..'")
         return ResourceTarget(found, namespace if found.namespaced else "", name)
 
     def place(self, manifest: Manifest, namespace: str) -> tuple[ResourceTarget, Document]:
-        """Return the target of a manifest, and its object there. ``namespace`` is for one that names none."""
+        """Return a manifest's target, and its document with the namespace set. ``namespace`` is the default."""
         target = self.target(manifest.api_version, manifest.kind, manifest.namespace or namespace, manifest.name)
         metadata = {name: item for name, item in manifest.document["metadata"].items() if name != "namespace"}
         metadata |= {"namespace": target.namespace} if target.namespace else {}
         return target, {**manifest.document, "metadata": metadata}
 
     async def find(self, target: ResourceTarget) -> Document | None:
-        """Return the object, or None if there is none. Raises Refused."""
+        """Return the object, or None if it does not exist. Raises Refused."""
         try:
             return await self.request("GET", target) if target.name else None
-        except Refused as refusal:
-            if refusal.status == 404:
+        except Refused as error:
+            if error.status == 404:
                 return None
             raise
 
@@ -92,10 +94,10 @@ class ObjectClient:
     async def request(
         self, method: str, target: ResourceTarget, body: Any = None, content_type: str = JSON, /, **query: str
     ) -> Document:
-        """Return the answer to a request. Raises Refused."""
+        """Send a request and return the decoded response. Raises Refused."""
         data = b"" if body is None else msgspec.json.encode(body)
-        given = urlencode({name: value for name, value in query.items() if value})
-        response = await self._send(method, path_of(target), given, data, content_type)
+        query_string = urlencode({name: value for name, value in query.items() if value})
+        response = await self._send(method, path_of(target), query_string, data, content_type)
         if not isinstance(response, Response):
             raise BadRequest(f"{target.resource} are served by an aggregated server")
         if response.status >= 400:

@@ -1,7 +1,8 @@
-"""Give a route below /orchestr8/v1 the rights of whoever calls it, and no others.
+"""Support for routes under /orchestr8/v1 that run with exactly the caller's permissions.
 
-Routes that speak of objects, such as their logs or their history, are open to every authenticated user: a rule for a
-path cannot say "only this namespace". So each of them asks here for the ordinary rights on the objects that it shows.
+Routes that expose data about objects, such as their logs or history, are open to every authenticated user, because a
+path rule cannot be limited to a namespace. Each route must therefore check the normal permissions on the objects that
+it returns.
 """
 
 from __future__ import annotations
@@ -17,15 +18,15 @@ from orchestr8.master.apiserver.messages import JSON, AnyResponse, Handler, Iden
 from orchestr8.store.view import View
 
 OWN_API = "/orchestr8/v1/"
-_ABOUT_THE_BODY = ("accept", "accept-encoding", "content-encoding", "content-length", "if-none-match")
+_BODY_HEADERS = ("accept", "accept-encoding", "content-encoding", "content-length", "if-none-match")
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """Holds one request to such a route. ``rest`` is the path behind the route's name.
+    """One request to such a route. ``rest`` holds the path segments after the route's name.
 
-    ``stream(response, needed)`` counts a stream while it is open, and ends it when the caller's credentials are
-    revoked or the right ``needed`` is lost.
+    ``stream(response, needed)`` counts a stream while it is open, and closes it if the caller's credentials are revoked
+    or the caller loses the permission ``needed``.
     """
 
     request: Request
@@ -42,14 +43,14 @@ class Call:
         return authorization.is_allowed(self.identity, attributes, self._view())
 
     def require(self, attributes: Attributes) -> None:
-        """Raise Forbidden unless the caller has this right."""
+        """Raise Forbidden unless the caller has this permission."""
         authorization.check(self.identity, attributes, self._view())
 
     async def api(
         self, method: str, path: str, query: str = "", body: bytes = b"", content_type: str = JSON
     ) -> AnyResponse:
-        """Send an ordinary request with the caller's credentials. An error comes back as its response."""
-        headers = {name: value for name, value in self.request.headers.items() if name not in _ABOUT_THE_BODY}
+        """Send a normal API request with the caller's credentials. Errors are returned as responses, not raised."""
+        headers = {name: value for name, value in self.request.headers.items() if name not in _BODY_HEADERS}
         headers["content-type"] = content_type
         return await self._handle(
             msgspec.structs.replace(

@@ -1,4 +1,4 @@
-"""Serve the paths that are not resources: health, metrics, discovery, OpenID documents and orchestr8's own API."""
+"""Serve non-resource paths: health, metrics, discovery, OpenID documents and orchestr8's own API."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _PATHS = (
 
 
 class PathHandler:
-    """Answer requests for paths that are not resources. ``metrics`` also counts the responses to all requests."""
+    """Handler for non-resource paths. ``metrics`` also counts the responses to all other requests."""
 
     def __init__(self, deps: ApiDeps, catalog: KindCatalog, tokens: TokenHandler, watches: WatchHandler) -> None:
         self.metrics = MetricsEndpoint(deps)
@@ -50,7 +50,7 @@ class PathHandler:
         self._watches = watches
 
     async def answer(self, request: Request, identity: Identity) -> AnyResponse:
-        """Return the response. Raises Forbidden, NotFound, and what the handlers of the single paths raise."""
+        """Handle the request. Raises Forbidden, NotFound, or the errors of the individual path handlers."""
         attributes = Attributes(
             verb="get" if request.method in ("GET", "HEAD") else request.method.lower(), path=request.path
         )
@@ -70,7 +70,7 @@ class PathHandler:
         if parts[:3] == ["orchestr8", "v1", "nodes"]:
             return await hosts.control(self._deps, request, parts[3:], identity)
         if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
-            return json_response(await self._deps.doctor_fn())  # no GET: viewers may get every path here
+            return json_response(await self._deps.doctor_fn())  # POST only, because viewers may GET every path here
         if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:
             return await self._deps.certificates.answer(request, parts[3:], identity)
         if attributes.verb != "get":

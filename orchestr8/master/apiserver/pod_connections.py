@@ -1,7 +1,7 @@
-"""Connect a master to ports inside pods, and find the ready pods behind a port of a Service.
+"""Connect from a master to ports inside pods, and find the ready pods behind a Service port.
 
-A master is not on the pod network. It asks the worker that runs the pod for a connection to the pod's port, over the
-connection that every worker keeps open to the masters; port-forward uses the same path.
+Masters are not on the pod network. A master asks the pod's worker to open the connection, and tunnels it over the
+worker's existing connection to the masters. Port-forward uses the same mechanism.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _CHUNK_BYTES = 64 * 1024
 
 
 def ready_endpoints(view: View, service: Service, port_names: Collection[str]) -> Iterator[tuple[Endpoint, int]]:
-    """Yield the Service's endpoints that take traffic, each with its number for the first port of that name."""
+    """Yield the Service's ready endpoints, each with the number of its first port that is in ``port_names``."""
     for each in view.list(EndpointSlice, service.metadata.namespace):
         if each.metadata.labels.get(SERVICE_NAME) != service.metadata.name:
             continue
@@ -36,16 +36,16 @@ def ready_endpoints(view: View, service: Service, port_names: Collection[str]) -
 
 @asynccontextmanager
 async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int) -> AsyncIterator[trio.abc.Stream]:
-    """Connect to the first ready endpoint of the Service that can be reached, or to the host that it is a name for.
+    """Connect to the Service's first reachable ready endpoint, or to its ExternalName host.
 
-    Only for Services that an administrator has named, since an endpoint may be any address that a master reaches.
-    Raises Unavailable, which names the Service or pod, and OSError.
+    Only use this for Services that an administrator has configured, because an endpoint can be any address that a
+    master can reach. Raises OSError, or Unavailable with the name of the Service or pod.
     """
-    called = f'service "{name}"'  # installers wait for a webhook as long as they read these words of Kubernetes
-    failure, view = f"no endpoints available for {called}", deps.store.view()
+    label = f'service "{name}"'  # Kubernetes' wording: installers match it while they wait for a webhook
+    failure, view = f"no endpoints available for {label}", deps.store.view()
     service = view.get(Service, namespace, name)
     if service is None:
-        raise Unavailable(f"{called} not found")
+        raise Unavailable(f"{label} not found")
     port_names = {each.name or "" for each in service.spec.ports if each.port == port}
     async with AsyncExitStack() as connections:
         if service.spec.external_name and service.spec.type == "ExternalName":
@@ -62,7 +62,7 @@ async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int
                     deps.sessions.open_stream(node, "pod.port_forward", params)
                 )
             except Orchestr8Error as error:
-                failure = f"{called}: pod {pod.name} on node {node}: {error.message}"
+                failure = f"{label}: pod {pod.name} on node {node}: {error.message}"
                 continue
             yield PodStream(forwarded)
             return
@@ -70,9 +70,9 @@ async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int
 
 
 async def start_tls(plain: trio.abc.Stream, context: ssl.SSLContext, host: str | None = None) -> trio.abc.Stream:
-    """Start TLS as a client on an open stream.
+    """Perform a client TLS handshake on an open stream.
 
-    ``host`` is the name that the server's certificate must have. Closing ``plain`` is enough to close both.
+    ``host`` is the name that the server's certificate must contain. Closing ``plain`` closes both streams.
     """
     stream: trio.SSLStream[trio.abc.Stream] = trio.SSLStream(
         plain, context, server_hostname=host, https_compatible=True
@@ -82,11 +82,11 @@ async def start_tls(plain: trio.abc.Stream, context: ssl.SSLContext, host: str |
 
 
 class PodStream(trio.abc.Stream):
-    """Adapt a port-forward stream of a worker to trio's byte stream."""
+    """Adapter from a worker's port-forward stream to a trio byte stream."""
 
     def __init__(self, stream: WorkerStream) -> None:
         self._stream = stream
-        self._rest = b""
+        self._buffer = b""
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         message = bytes(data)
@@ -97,12 +97,12 @@ class PodStream(trio.abc.Stream):
         await trio.lowlevel.checkpoint()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        if not self._rest:
+        if not self._buffer:
             try:
-                self._rest = await self._stream.receive()
+                self._buffer = await self._stream.receive()
             except trio.EndOfChannel:
                 return b""
-        data, self._rest = self._rest[:max_bytes], self._rest[max_bytes:] if max_bytes is not None else b""
+        data, self._buffer = self._buffer[:max_bytes], self._buffer[max_bytes:] if max_bytes is not None else b""
         return data
 
     async def aclose(self) -> None:
@@ -110,20 +110,20 @@ class PodStream(trio.abc.Stream):
 
 
 async def connect(deps: ApiDeps, node: str, params: dict[str, object], receive: Receive, send: Send) -> str:
-    """Copy bytes between a client and a port inside a pod until the pod closes the connection; return the error, or "".
+    """Copy bytes between a client and a pod's port until the pod closes the connection. Return the error, or "".
 
-    ``receive`` returns None when the client will send nothing more.
+    ``receive`` returns None when the client has finished sending.
     """
     failure = ""
 
-    async def inward() -> None:
+    async def copy_to_pod() -> None:
         nonlocal failure
         try:
             while (data := await receive()) is not None:
                 await stream.send(data)
             await stream.send_eof()
         except trio.BrokenResourceError:
-            pass  # the pod has closed the connection; its last data is still being read
+            pass  # the pod closed the connection; its remaining data is still being read
         except Orchestr8Error as error:
             failure = error.message
             nursery.cancel_scope.cancel()
@@ -131,7 +131,7 @@ async def connect(deps: ApiDeps, node: str, params: dict[str, object], receive: 
     try:
         async with deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(inward)
+                nursery.start_soon(copy_to_pod)
                 try:
                     while True:
                         await send(await stream.receive())

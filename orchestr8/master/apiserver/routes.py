@@ -1,7 +1,8 @@
-"""Parse the paths of the resource API. The kinds decide which paths exist; nothing here does any I/O.
+"""Parse the paths of the resource API. The served kinds determine which paths exist. No I/O.
 
-``/api/v1/...`` is the core group and ``/apis/GROUP/VERSION/...`` are all others, followed by ``namespaces/NS`` for a
-namespaced object, the kind's plural, a name and a subresource.
+A path starts with ``/api/v1`` for the core group or ``/apis/GROUP/VERSION`` for other groups, followed by
+``namespaces/NS`` for a namespaced object, the kind's plural, a name and a subresource.
+
 Source: Kubernetes, "API Concepts".
 """
 
@@ -26,10 +27,10 @@ NO_SUCH_RESOURCE = "the server could not find the requested resource"
 
 
 class ResourceTarget(msgspec.Struct, frozen=True):
-    """Say what a path refers to.
+    """The resource that a path refers to.
 
-    An empty ``namespace`` means cluster scope, or all namespaces for a list; an empty ``name`` means the whole
-    collection. ``requested_kind`` is the kind in the client's version when the request is handled in another one.
+    An empty ``namespace`` means cluster scope, or all namespaces for a list. An empty ``name`` means the whole
+    collection. ``requested_kind`` is the kind in the client's version if the request is handled in another version.
     """
 
     kind: Kind
@@ -48,7 +49,7 @@ class ResourceTarget(msgspec.Struct, frozen=True):
 
     @property
     def resource(self) -> str:
-        """Name the resource as messages do: ``pods``, ``deployments.apps``."""
+        """Return the resource name used in messages, such as ``pods`` or ``deployments.apps``."""
         return f"{self.kind.plural}.{self.kind.group}" if self.kind.group else self.kind.plural
 
 
@@ -56,9 +57,9 @@ FindKind = Callable[[str, str, str], Kind | None]  # (group, version, plural)
 
 
 def resource_target(path: str, find: FindKind = kinds.by_resource) -> ResourceTarget | None:
-    """Parse a path below /api/v1 or /apis/GROUP/VERSION; return None for a path that is not a resource path.
+    """Parse a path under /api/v1 or /apis/GROUP/VERSION. Return None for a non-resource path.
 
-    Raises NotFound for a resource path that does not exist here.
+    Raises NotFound for a resource that is not served.
     """
     parts = [part for part in path.split("/") if part]
     if len(parts) >= 3 and parts[0] == "api":
@@ -73,7 +74,7 @@ def resource_target(path: str, find: FindKind = kinds.by_resource) -> ResourceTa
         if nested is not None and nested.namespaced:
             namespace, rest = rest[1], rest[2:]
     kind = find(group, version, rest[0])
-    if kind is None or (len(rest) > 3 and rest[2] != PROXY):  # the path behind /proxy is the pod's
+    if kind is None or (len(rest) > 3 and rest[2] != PROXY):  # the path after /proxy belongs to the pod
         raise NotFound(NO_SUCH_RESOURCE)
     name = rest[1] if len(rest) > 1 else ""
     subresource = rest[2] if len(rest) > 2 else ""
@@ -83,22 +84,22 @@ def resource_target(path: str, find: FindKind = kinds.by_resource) -> ResourceTa
 
 
 def split_proxy_path(path: str) -> tuple[str, str]:
-    """Split the path of a ``proxy`` subresource into the part up to ``/proxy`` and the path that is passed on."""
+    """Split a ``proxy`` path into the part up to and including ``/proxy``, and the path to forward."""
     match = _PROXIED.fullmatch(path)
-    assert match is not None  # the path was parsed before
+    assert match is not None  # the path has already been parsed
     return match[1], match[2]
 
 
 def is_custom_path(path: str) -> bool:
-    """Return whether a path may belong to a custom kind: its group is a domain that no built-in kind has."""
+    """Return whether a path may be for a custom kind: its group is a domain that no built-in kind uses."""
     parts = [part for part in path.split("/") if part]
     return parts[0] == "apis" and "." in parts[1] and not any(group == parts[1] for group, _ in kinds.group_versions())
 
 
 def verb_of(request: Request, target: ResourceTarget) -> str:
-    """Return the verb for access rules: get, list, watch, create, update, patch, delete or deletecollection.
+    """Return the authorization verb: get, list, watch, create, update, patch, delete or deletecollection.
 
-    Raises HttpError 405 for a method that the resource does not support.
+    Raises HttpError 405 if the resource does not support the method.
     """
     match request.method:
         case "GET" | "HEAD" if target.name:
@@ -114,7 +115,7 @@ def verb_of(request: Request, target: ResourceTarget) -> str:
         case "DELETE":
             verb = "delete" if target.name else "deletecollection"
         case "OPTIONS" if target.subresource == PROXY:
-            return "options"  # no rule names this verb: only a rule for all verbs allows it
+            return "options"  # not a standard verb, so in practice only a wildcard rule allows it
         case _:
             verb = ""
     subresource = target.kind.subresource(target.subresource) if target.subresource else None

@@ -1,10 +1,9 @@
-"""Serve the API of a master: listen for HTTPS connections, and limit what they use together.
+"""Listen for HTTPS connections to the API, and limit the resources that they use.
 
-Everything that a client can use is limited: the time for the TLS handshake and the headers, the size of headers and
-body, the memory for all bodies together, the number of connections, above all of clients that have not authenticated
-(rpc/network.py), and the time for which a client may stop reading. When ``stopping`` is set, idle connections close
-at once, streams end, and current requests are answered. ALPN offers only HTTP/1.1: WebSockets need it, and one protocol
-is enough.
+There are limits on the time for the TLS handshake and the headers, the size of the headers and the body, the total
+memory for bodies, the number of connections (especially unauthenticated ones, see rpc/network.py), and how long a
+client may stop reading. When ``stopping`` is set, idle connections and streams are closed and in-flight requests are
+completed. ALPN only offers HTTP/1.1, which WebSockets require and which is enough for everything else.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ from orchestr8.rpc.network import UnauthenticatedConnections, listen
 from orchestr8.rpc.tls import TlsStream
 
 _ACCEPT_BACKLOG = 1_024
-_HANDSHAKES_AT_ONCE = 2  # computed in threads; OpenSSL needs no lock of Python's
-# Sent to a client that speaks HTTP without TLS. Its request has not been read.
-_HTTPS_ONLY = b"HTTP/1.0 400 Bad Request\r\nconnection: close\r\n\r\nthis port speaks HTTPS only: use https://\n"
+_CONCURRENT_HANDSHAKES = 2  # handshakes run in threads, where OpenSSL releases the GIL
+# Sent, without reading the request, to a client that uses plain HTTP.
+_HTTPS_ONLY = b"HTTP/1.0 400 Bad Request\r\nconnection: close\r\n\r\nthis port only accepts HTTPS: use https://\n"
 
 
 async def serve_api(
@@ -42,9 +41,9 @@ async def serve_api(
     stopping: trio.Event,
     task_status: trio.TaskStatus[tuple[str, int]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until ``stopping`` is set and all current requests are answered. Reports (address, port) once it listens.
+    """Serve until ``stopping`` is set and in-flight requests finish. Reports (address, port) once listening.
 
-    ``tls`` asks clients for a certificate but does not require one, so that tokens work. Port 0 picks a free port.
+    ``tls`` requests a client certificate but does not require one, so that tokens work. Port 0 picks a free port.
     """
     api = ApiHandler(deps)
     async with trio.open_nursery() as nursery:
@@ -65,9 +64,9 @@ async def serve_http(
     stopping: trio.Event,
     task_status: trio.TaskStatus[tuple[str, int]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve until ``stopping`` is set and all current requests are answered. Reports (address, port) once it listens.
+    """Serve until ``stopping`` is set and in-flight requests finish. Reports (address, port) once listening.
 
-    ``gate`` raises for a request whose body is not worth reading, and returns True for one that is to be dropped.
+    ``gate`` is called before a body is read. It raises to reject the request, or returns True to discard the body.
     """
     tls.set_alpn_protocols(["http/1.1"])
     server = HttpServer(handler, gate, stopping)
@@ -85,10 +84,10 @@ async def serve_http(
 
 
 class _PacedListener(trio.abc.Listener[trio.SocketStream]):
-    """Accept a connection when the handshakes before it have had their turn.
+    """Listener that only accepts a connection once earlier handshakes have had their turn.
 
-    When all clients of a lost master come at once, they wait in the kernel's queue. Accepted together, they would
-    exceed the limit of unauthenticated connections and push each other out.
+    When all clients of a failed master reconnect at once, they wait in the kernel's backlog. If they were all accepted
+    together, they would exceed the limit on unauthenticated connections and evict each other.
     """
 
     def __init__(self, listener: trio.SocketListener, handshakes: trio.CapacityLimiter) -> None:
@@ -105,31 +104,31 @@ class _PacedListener(trio.abc.Listener[trio.SocketStream]):
 
 
 class HttpServer:
-    """Serve the connections of one listener."""
+    """Server for the connections of one listener."""
 
     def __init__(self, handler: Handler, gate: BeforeBodyCheck, stopping: trio.Event) -> None:
         self.handler = handler
         self.check_before_body = gate
         self._stopping = stopping
         self._connections: dict[HttpConnection, None] = {}
-        self.handshakes = trio.CapacityLimiter(_HANDSHAKES_AT_ONCE)
-        self._strangers = UnauthenticatedConnections()
+        self.handshakes = trio.CapacityLimiter(_CONCURRENT_HANDSHAKES)
+        self._unauthenticated = UnauthenticatedConnections()
         self._body_bytes = 0
-        self._endless_scopes: dict[trio.CancelScope, float] = {}
+        self._stream_scopes: dict[trio.CancelScope, float] = {}
 
     async def accept(self, tcp: trio.SocketStream, tls: ssl.SSLContext) -> None:
-        """Serve one TCP connection from its handshake to its end. Never raises because of what a client does."""
+        """Serve one TCP connection from handshake to close. No client behaviour can make this raise."""
         try:
             remote = _enable_keepalive(tcp)
         except OSError:  # the client has disconnected
             return
-        with self._strangers.accept(remote, limits.HTTP_UNAUTHENTICATED_CONNECTIONS) as on_authenticated:
+        with self._unauthenticated.accept(remote, limits.HTTP_UNAUTHENTICATED_CONNECTIONS) as on_authenticated:
             stream = TlsStream(tcp, tls, server_side=True)
             if await self._handshake(stream):
                 await self.serve(stream, stream.peer_certificate(), remote, on_authenticated)
 
     async def _handshake(self, stream: TlsStream) -> bool:
-        """Return whether the handshake has succeeded; otherwise the connection is closed."""
+        """Return whether the handshake succeeded. If it failed, close the connection."""
         try:
             with trio.fail_after(limits.HTTP_HEADER_SECONDS):
                 await stream.accept_handshake(self.handshakes)
@@ -149,15 +148,17 @@ class HttpServer:
         remote: str = "",
         on_authenticated: Callable[[], None] = lambda: None,
     ) -> None:
-        """Serve the requests of one connection, one after another, until either side closes it.
+        """Serve a connection's requests in sequence until either side closes it.
 
-        ``on_authenticated`` is called when the client has authenticated.
+        ``on_authenticated`` is called once the client has authenticated.
         """
         connection = HttpConnection(self, stream, certificate, remote, on_authenticated)
         self._connections[connection] = None
         try:
             if len(self._connections) > limits.HTTP_CONNECTIONS:
-                await connection.refuse(TooManyRequests("this master has as many connections as it may: try another"))
+                await connection.reject(
+                    TooManyRequests("this master has reached its connection limit: try another master")
+                )
             elif not self._stopping.is_set():
                 await connection.serve()
         except ClientGone:
@@ -170,28 +171,28 @@ class HttpServer:
     def stop(self) -> None:
         for connection in self._connections:
             connection.stop()
-        for scope, grace_seconds in self._endless_scopes.items():
+        for scope, grace_seconds in self._stream_scopes.items():
             _cancel_after(scope, grace_seconds)
 
     @contextmanager
     def until_stopped(self, grace_seconds: float = 0.0) -> Iterator[trio.CancelScope]:
-        """Return a scope for work without an end of its own, such as a stream.
+        """Return a cancel scope for open-ended work, such as a stream.
 
-        The scope is cancelled when the server stops, or ``grace_seconds`` after that.
+        The scope is cancelled ``grace_seconds`` after the server stops.
         """
         with trio.CancelScope() as scope:
-            self._endless_scopes[scope] = grace_seconds
+            self._stream_scopes[scope] = grace_seconds
             if self._stopping.is_set():
                 _cancel_after(scope, grace_seconds)
             try:
                 yield scope
             finally:
-                del self._endless_scopes[scope]
+                del self._stream_scopes[scope]
 
     def reserve(self, size_bytes: int) -> None:
-        """Reserve memory for a part of a body. Raises TooManyRequests when all bodies together are too large."""
+        """Reserve memory for part of a body. Raises TooManyRequests if the total for all bodies exceeds the limit."""
         if self._body_bytes + size_bytes > limits.HTTP_BODIES_BYTES:
-            raise TooManyRequests("too many large requests at once")
+            raise TooManyRequests("too many large requests are in progress: try again")
         self._body_bytes += size_bytes
 
     def release(self, size_bytes: int) -> None:
@@ -218,7 +219,7 @@ async def _close(stream: trio.abc.Stream) -> None:
 
 
 def _enable_keepalive(tcp: trio.SocketStream) -> str:
-    """Notice within 30 s that a silent client's host has vanished. Return the client's address."""
+    """Enable TCP keepalive, to detect a dead client host within 30 s. Return the client's address."""
     tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10)

@@ -1,6 +1,7 @@
-"""Convert errors and acknowledgements to Kubernetes' ``Status`` object; one table maps error codes to HTTP and reasons.
+"""Convert errors and acknowledgements to Kubernetes ``Status`` objects, with HTTP status codes and reasons.
 
-Clients act on ``code`` and ``reason``, people read ``message``, and ``details.causes`` names each field that is wrong.
+Clients act on ``code`` and ``reason``, people read ``message``, and ``details.causes`` lists the invalid fields.
+
 Source: Kubernetes API conventions, "Response Status Kind".
 """
 
@@ -22,7 +23,7 @@ _BY_CODE: dict[str, tuple[int, str]] = {
     errors.AlreadyExists.code: (409, "AlreadyExists"),
     errors.Conflict.code: (409, "Conflict"),
     errors.Expired.code: (410, "Expired"),
-    errors.CorruptState.code: (400, "BadRequest"),  # a backup that a client sent or named
+    errors.CorruptState.code: (400, "BadRequest"),  # a corrupt backup that a client uploaded or named
     errors.Invalid.code: (422, "Invalid"),
     errors.TooManyRequests.code: (429, "TooManyRequests"),
     errors.Unavailable.code: (503, "ServiceUnavailable"),
@@ -34,13 +35,13 @@ _BY_CODE: dict[str, tuple[int, str]] = {
     errors.LimitExceeded.code: (507, "InsufficientStorage"),
     errors.StorageFull.code: (507, "InsufficientStorage"),
 }
-# Clients repeat requests that get this header by themselves, kubectl ten times, and writes too. So it is only sent when
-# nothing can have been written, and when another attempt after a second has a chance.
+# Clients automatically retry requests, including writes, that return Retry-After (kubectl does so ten times). It is
+# therefore only sent if nothing can have been written and a retry after one second may succeed.
 _RETRY_AFTER_SECONDS = {errors.Unavailable.code: 1, errors.NotLeader.code: 1}
 
 
 class StatusSubject(msgspec.Struct, frozen=True):
-    """Name the object that a Status is about; any part may be unknown. ``kind`` is the plural, as in Kubernetes."""
+    """The object that a Status refers to. Any field may be empty. As in Kubernetes, ``kind`` is the plural."""
 
     name: str = ""
     group: str = ""
@@ -52,23 +53,23 @@ NO_SUBJECT = StatusSubject()
 
 
 class InvalidObject(Invalid):
-    """Refuse an invalid object, and name it: the path of a create does not. ``subject.kind`` is the kind itself."""
+    """Validation error that names its object, which the path of a create does not. ``subject.kind`` is the kind."""
 
-    def __init__(self, message: str, causes: tuple[Cause, ...], about: StatusSubject) -> None:
+    def __init__(self, message: str, causes: tuple[Cause, ...], subject: StatusSubject) -> None:
         super().__init__(message, causes)
-        self.subject = about
+        self.subject = subject
 
 
 class NameTaken(AlreadyExists):
-    """Refuse to create an object because its name is in use; ``subject.kind`` is the plural."""
+    """The name of a new object is already in use. ``subject.kind`` is the plural."""
 
-    def __init__(self, message: str, about: StatusSubject) -> None:
+    def __init__(self, message: str, subject: StatusSubject) -> None:
         super().__init__(message)
-        self.subject = about
+        self.subject = subject
 
 
-def status_of(error: Orchestr8Error, about: StatusSubject = NO_SUBJECT) -> Status:
-    """Return the Status for ``error``; an error without a row in the table is an InternalError."""
+def status_of(error: Orchestr8Error, subject: StatusSubject = NO_SUBJECT) -> Status:
+    """Return the Status for ``error``. An error that is not in the table becomes an InternalError."""
     if isinstance(error, HttpError):
         code, reason = error.status, error.reason
     elif isinstance(error, errors.MasterReplaced):
@@ -91,13 +92,13 @@ def status_of(error: Orchestr8Error, about: StatusSubject = NO_SUBJECT) -> Statu
         reason=reason,
         code=code,
         details=_details(
-            error.subject if isinstance(error, InvalidObject | NameTaken) else about, causes, retry_after_seconds
+            error.subject if isinstance(error, InvalidObject | NameTaken) else subject, causes, retry_after_seconds
         ),
     )
 
 
-def error_response(error: Orchestr8Error, about: StatusSubject = NO_SUBJECT) -> Response:
-    status = status_of(error, about)
+def error_response(error: Orchestr8Error, subject: StatusSubject = NO_SUBJECT) -> Response:
+    status = status_of(error, subject)
     headers: Headers = ()
     if status.details is not None and status.details.retry_after_seconds is not None:
         headers = (("retry-after", str(status.details.retry_after_seconds)),)
@@ -106,20 +107,20 @@ def error_response(error: Orchestr8Error, about: StatusSubject = NO_SUBJECT) -> 
     return Response(status.code or 500, codec.encode(status), headers=headers)
 
 
-def success_response(about: StatusSubject = NO_SUBJECT, code: int = 200) -> Response:
-    """Return the response for a DELETE whose object is gone, or for a subresource with nothing else to report."""
-    status = Status(status="Success", code=code if code != 200 else None, details=_details(about, (), None))
+def success_response(subject: StatusSubject = NO_SUBJECT, code: int = 200) -> Response:
+    """Return the Success status for a completed DELETE, or for a subresource that returns no object."""
+    status = Status(status="Success", code=code if code != 200 else None, details=_details(subject, (), None))
     return Response(code, codec.encode(status))
 
 
 def _details(
-    about: StatusSubject, causes: tuple[StatusCause, ...], retry_after_seconds: int | None
+    subject: StatusSubject, causes: tuple[StatusCause, ...], retry_after_seconds: int | None
 ) -> StatusDetails | None:
     details = StatusDetails(
-        name=about.name or None,
-        group=about.group or None,
-        kind=about.kind or None,
-        uid=about.uid or None,
+        name=subject.name or None,
+        group=subject.group or None,
+        kind=subject.kind or None,
+        uid=subject.uid or None,
         causes=causes,
         retry_after_seconds=retry_after_seconds,
     )

@@ -1,8 +1,7 @@
-"""Call one webhook: connect to it, send a review by POST and read its answer, within limits of time and size.
+"""Call a webhook: connect, POST a review and read the response, with time and size limits.
 
-A webhook is an address outside of the cluster, or a pod behind a Service. A pod is reached through its worker
-(pod_connections.py), so every master reaches a webhook that runs in the cluster, even when the pod network has a fault.
-TLS ends in the pod itself.
+A webhook is either an external URL or a pod behind a Service. A pod is reached through its worker (pod_connections.py),
+so every master can reach in-cluster webhooks even if the pod network is broken. TLS terminates in the pod.
 """
 
 from __future__ import annotations
@@ -27,8 +26,8 @@ from orchestr8.master.apiserver.pod_connections import connect_to_service, start
 from orchestr8.outbound.connections import open_tunnel, proxy_for
 
 _RECEIVE_BYTES = 64 * 1024
-_SHOWN_BYTES = 2_048  # of the body of a failure
-# What Kubernetes' client makes of a status; with other statuses it shows the body.
+_SHOWN_BYTES = 2_048  # how much of an error response's body is shown
+# The messages of Kubernetes' client for these status codes. For other codes it shows the body.
 _STATUS_TEXTS = {
     400: "the server rejected our request for an unknown reason",
     401: "the server has asked for the client to provide credentials",
@@ -39,17 +38,17 @@ _STATUS_TEXTS = {
     503: "the server is currently unable to handle the request",
     504: "the server was unable to return a response in the time allotted, but may still be processing the request",
 }
-_UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})  # OpenSSL's results of a verification
+_UNKNOWN_AUTHORITY = frozenset({2, 18, 19, 20, 21})  # OpenSSL verification result codes
 
 
 class WebhookCallFailed(Exception):
-    """Report that a webhook gave no valid answer; the text says why."""
+    """A webhook did not return a valid response. The message gives the reason."""
 
 
 async def post_review(deps: ApiDeps, client: WebhookClientConfig, review: bytes, seconds: float) -> bytes:
-    """Send ``review`` and return the body of the answer.
+    """Send ``review`` and return the response body.
 
-    Raises WebhookCallFailed, in the words that Kubernetes' clients match.
+    Raises WebhookCallFailed, with the wording that Kubernetes clients match on.
     """
     query = f"?timeout={seconds:g}s"
     try:
@@ -59,17 +58,17 @@ async def post_review(deps: ApiDeps, client: WebhookClientConfig, review: bytes,
     except trio.TooSlowError as error:
         cause: Exception = error
         reason = "context deadline exceeded"
-    # A ValueError comes from an address or a CA bundle that cannot be read.
+    # ValueError means that the URL or the CA bundle is invalid.
     except (OSError, ValueError, trio.BrokenResourceError, h11.ProtocolError) as error:
-        cause, reason = error, _in_words_of_go(error.__cause__ or error, client)
+        cause, reason = error, _go_style_error(error.__cause__ or error, client)
     except Orchestr8Error as error:
         cause, reason = error, error.message
     raise WebhookCallFailed(f'Post "{_address(client)}{query}": {reason}') from cause
 
 
-def _in_words_of_go(error: BaseException, client: WebhookClientConfig) -> str:
-    """Describe a failed connection as Go does: installers wait and repeat when they read these words."""
-    if isinstance(error, BaseExceptionGroup):  # one error for each address of the host
+def _go_style_error(error: BaseException, client: WebhookClientConfig) -> str:
+    """Describe a connection error in Go's wording, which installers match to decide whether to retry."""
+    if isinstance(error, BaseExceptionGroup):  # one error per IP address of the host
         error = error.exceptions[0]
     if isinstance(error, ssl.SSLCertVerificationError):
         is_unknown = error.verify_code in _UNKNOWN_AUTHORITY
@@ -106,7 +105,7 @@ async def _post(webhook: WebhookConnection, query: str, body: bytes) -> bytes:
             case h11.Data():
                 received += event.data
                 if len(received) > limits.HTTP_BODY_BYTES:
-                    raise WebhookCallFailed(f"the answer has more than {limits.HTTP_BODY_BYTES} bytes")
+                    raise WebhookCallFailed(f"the response is larger than {limits.HTTP_BODY_BYTES} bytes")
             case h11.EndOfMessage():
                 break
     if not 200 <= status <= 206:
@@ -138,7 +137,7 @@ def _address(client: WebhookClientConfig) -> str:
 
 @dataclass(frozen=True, slots=True)
 class WebhookConnection:
-    """Hold an open connection, and the host and path for the request."""
+    """An open connection, with the host and path for the request."""
 
     stream: trio.abc.Stream
     host: str
@@ -149,7 +148,7 @@ class WebhookConnection:
 async def connect_to_webhook(deps: ApiDeps, client: WebhookClientConfig) -> AsyncIterator[WebhookConnection]:
     """Open a connection to the webhook.
 
-    Raises Unavailable, which names the Service or pod, ssl.SSLError and OSError.
+    Raises ssl.SSLError, OSError, or Unavailable with the name of the Service or pod.
     """
     context = ssl.create_default_context(cadata=client.ca_bundle.decode("ascii") if client.ca_bundle else None)
     if client.service is None:

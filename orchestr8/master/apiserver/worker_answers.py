@@ -1,4 +1,4 @@
-"""Ask one of many workers, so that one that is silent or of an older version holds up nobody and is named in words."""
+"""Query a worker with a timeout, and report clearly if it is unresponsive or runs an older version."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _FIRST_MESSAGE_SECONDS = 5.0
 
 
 class WorkerAnswer(Generic[Message]):
-    """Iterates over a worker's messages. ``patience`` cancels the request unless the first of them comes in time."""
+    """Async iterator over a worker's messages. ``timeout`` cancels the request if the first message is late."""
 
-    def __init__(self, node: str, stream: WorkerStream, shape: type[Message], patience: trio.CancelScope) -> None:
+    def __init__(self, node: str, stream: WorkerStream, shape: type[Message], timeout: trio.CancelScope) -> None:
         self.stream = stream
         self._node = node
         self._shape = shape
-        self._patience = patience
+        self._timeout = timeout
 
     def __aiter__(self) -> WorkerAnswer[Message]:
         return self
@@ -34,12 +34,12 @@ class WorkerAnswer(Generic[Message]):
             message = msgspec.convert(await self.stream.receive(), self._shape)
         except trio.EndOfChannel:
             raise StopAsyncIteration from None
-        except (Forbidden, NotFound) as error:  # how a peer refuses a method that it has never heard of
+        except (Forbidden, NotFound) as error:  # peers reject unknown methods with these errors
             older = f"node {self._node}, or the master that it is connected to, runs an older version"
             raise OlderWorker(f"{older}: see `orchestr8 upgrade`") from error
         except msgspec.ValidationError as error:
-            raise Unavailable(f"the answer of node {self._node} cannot be read: {error}") from error
-        self._patience.deadline = math.inf
+            raise Unavailable(f"invalid response from node {self._node}: {error}") from error
+        self._timeout.deadline = math.inf
         return message
 
 
@@ -47,9 +47,9 @@ class WorkerAnswer(Generic[Message]):
 async def ask_worker(
     sessions: Sessions, node: str, method: str, params: dict[str, Any], shape: type[Message]
 ) -> AsyncIterator[WorkerAnswer[Message]]:
-    """Open a stream to a worker for the length of the block. Raises Unavailable, and what the worker raises."""
-    with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as patience:
+    """Open a stream to a worker for the duration of the block. Raises Unavailable or the worker's error."""
+    with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout:
         async with sessions.open_stream(node, method, params) as stream:
-            yield WorkerAnswer(node, stream, shape, patience)
-    if patience.cancelled_caught:
-        raise Unavailable(f"node {node} does not answer within {_FIRST_MESSAGE_SECONDS:.0f} s")
+            yield WorkerAnswer(node, stream, shape, timeout)
+    if timeout.cancelled_caught:
+        raise Unavailable(f"node {node} did not respond within {_FIRST_MESSAGE_SECONDS:.0f} s")

@@ -1,8 +1,8 @@
-"""Enforce the limits of a namespace, for users and controllers alike. Pure.
+"""Enforce ResourceQuotas and LimitRanges, for both users and controllers. Pure.
 
-| file | question |
+| file | purpose |
 |---|---|
-| quota_enforcement.py | may one more object be created, and what does it leave of the ResourceQuotas |
-| quota_usage.py | how much of a ResourceQuota does an object use |
-| limit_ranges.py | what do LimitRanges add to a pod, and what do they refuse |
+| quota_enforcement.py | check a write against the ResourceQuotas and charge it to them |
+| quota_usage.py | compute how much of a ResourceQuota an object uses |
+| limit_ranges.py | apply LimitRange defaults to pods and reject violations |
 """

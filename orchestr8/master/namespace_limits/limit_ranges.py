@@ -1,6 +1,7 @@
-"""Apply a namespace's LimitRanges: add default requests and limits to pods, and refuse what exceeds the limits. Pure.
+"""Apply a namespace's LimitRanges: add default requests and limits to pods, and reject violations. Pure.
 
-The same rules hold for objects of users (apiserver/admission/) and of controllers (master/pod_admission.py).
+The same rules apply to objects created by users (apiserver/admission/) and by controllers (master/pod_admission.py).
+
 Source: Kubernetes, "Limit Ranges".
 """
 
@@ -21,11 +22,11 @@ from orchestr8.api.pods.resources import qos_class
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.store.view import View
 
-_NOTHING = ResourceRequirements()
+_NO_RESOURCES = ResourceRequirements()
 
 
 def with_defaults(pod: Pod, view: View) -> Pod:
-    """Add the requests and limits that the containers leave out; the first LimitRange by name counts."""
+    """Add the requests and limits that containers omit. The first LimitRange by name takes precedence."""
     items = _items(view, pod.metadata.namespace, CONTAINER)
     limits = {name: text for item in reversed(items) for name, text in item.default.items()}
     requests = {name: text for item in reversed(items) for name, text in item.default_request.items()}
@@ -33,7 +34,7 @@ def with_defaults(pod: Pod, view: View) -> Pod:
         return pod
 
     def with_defaults(container: Container) -> Container:
-        resources = container.resources or _NOTHING
+        resources = container.resources or _NO_RESOURCES
         merged = msgspec.structs.replace(
             resources, limits=limits | resources.limits, requests=requests | resources.requests
         )
@@ -49,7 +50,7 @@ def with_defaults(pod: Pod, view: View) -> Pod:
 
 
 def problem(obj: Pod | PersistentVolumeClaim, view: View) -> str:
-    """Return everything in which a pod with its defaults, or a claim, breaks the LimitRanges; "" for nothing."""
+    """Describe all LimitRange violations of a claim or a defaulted pod, or return "" if there are none."""
     if not view.stored_list(LimitRange.__name__, obj.metadata.namespace):
         return ""
     problems = list(
@@ -75,13 +76,13 @@ def _pod_problems(pod: Pod, view: View) -> Iterator[str]:
     errors = FieldErrors()  # a default limit may be lower than the container's request
     containers = pod.spec.init_and_main_containers
     for container in containers:
-        check_resources(errors, container.resources or _NOTHING, f"{container.name}.resources")
+        check_resources(errors, container.resources or _NO_RESOURCES, f"{container.name}.resources")
     yield from (f"{cause.field}: {cause.message}" for cause in errors.causes)
     if errors.causes:
         return
     for item in _items(view, pod.metadata.namespace, CONTAINER):
         for container in containers:
-            resources = container.resources or _NOTHING
+            resources = container.resources or _NO_RESOURCES
             yield from _item_problems(
                 item, pod_resources.in_nanos(resources.requests), pod_resources.in_nanos(resources.limits)
             )

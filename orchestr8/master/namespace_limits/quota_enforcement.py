@@ -1,9 +1,9 @@
-"""Decide whether ResourceQuotas allow a write, and charge it to them. Pure.
+"""Check a write against the ResourceQuotas and charge it to them. Pure.
 
-A write that uses some of a quota also writes the quota's status, with a compare on the revision that was read. So two
-writes that both need the last free amount cannot both be committed, whichever masters they came to, and
-``status.used`` is never less than the real use. It may be more, because a controller subtracts deleted
-objects later; therefore everything is counted again before a write is refused.
+A write that consumes quota also updates the quota's status, conditional on the revision that was read. Two writes that
+compete for the last free amount therefore cannot both commit, even through different masters, and ``status.used`` is
+never lower than the real usage. It can be higher, because a controller subtracts deleted objects later, so usage is
+recounted before a write is rejected.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from orchestr8.store.view import View
 
 
 class QuotaCharges:
-    """Charge the writes of one transaction to the quotas of a view."""
+    """Quota charges of the writes in one transaction."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -32,28 +32,28 @@ class QuotaCharges:
 
     @property
     def charged_quotas(self) -> tuple[ResourceQuota, ...]:
-        """Return the quotas as the charged writes leave them."""
-        return tuple(each.balance() for accounts in self._accounts.values() for each in accounts if each.taken)
+        """Return the affected quotas with their updated usage."""
+        return tuple(each.updated_quota() for accounts in self._accounts.values() for each in accounts if each.charged)
 
     def charge(self, old: Object | None, new: Object) -> str:
-        """Charge the replacement of ``old`` by ``new``, and return "", or return why a quota forbids it."""
+        """Charge the replacement of ``old`` by ``new``. Return "", or the reason why a quota forbids it."""
         namespace = new.metadata.namespace
         if namespace not in self._accounts:
             quotas = self._view.list(ResourceQuota, namespace) if namespace else []
             self._accounts[namespace] = [_QuotaAccount(self._view, quota) for quota in quotas]
-        charges = [(account, account.rise(old, new)) for account in self._accounts[namespace]]
+        charges = [(account, account.usage_increase(old, new)) for account in self._accounts[namespace]]
         problems = [problem for account, increase in charges if (problem := account.problem(old, new, increase))]
         if not problems:
             for account, increase in charges:
-                pod_resources.add(account.taken, increase)
+                pod_resources.add(account.charged, increase)
         return problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]" if problems else ""
 
 
 class _QuotaAccount:
-    """Track one quota; ``usage_of`` is what this transaction has used of it so far."""
+    """Usage of one quota. ``charged`` is the amount that this transaction has consumed so far."""
 
     def __init__(self, view: View, quota: ResourceQuota) -> None:
-        self.taken: dict[str, int] = {}
+        self.charged: dict[str, int] = {}
         self._view = view
         self._quota = quota
         self._hard = {name: quantity.nanos(text) for name, text in quota.spec.hard.items()}
@@ -65,7 +65,7 @@ class _QuotaAccount:
             else {name: quantity.nanos(recorded[name]) for name in self._hard}
         )
 
-    def rise(self, old: Object | None, new: Object) -> dict[str, int]:
+    def usage_increase(self, old: Object | None, new: Object) -> dict[str, int]:
         old_usage = usage_of(self._view, self._quota, old) if old is not None else {}
         new_usage = usage_of(self._view, self._quota, new).items()
         return {name: amount - old_usage.get(name, 0) for name, amount in new_usage if amount > old_usage.get(name, 0)}
@@ -91,11 +91,11 @@ class _QuotaAccount:
         )
         return f"exceeded quota: {name}, {', '.join(amounts_by_column)}"
 
-    def balance(self) -> ResourceQuota:
+    def updated_quota(self) -> ResourceQuota:
         return msgspec.structs.replace(self._quota, status=quota_status(self._quota, self._used_now()))
 
     def _used_now(self) -> dict[str, int]:
-        return {name: amount + self.taken.get(name, 0) for name, amount in self._used.items()}
+        return {name: amount + self.charged.get(name, 0) for name, amount in self._used.items()}
 
     def _exceeded(self, increase: Mapping[str, int]) -> list[str]:
         used = self._used_now()
@@ -103,7 +103,7 @@ class _QuotaAccount:
 
 
 def quota_status(quota: ResourceQuota, amounts: Mapping[str, int]) -> ResourceQuotaStatus:
-    """Return the quota's status when ``amounts`` are in use."""
+    """Return the quota's status for a usage of ``amounts``."""
     formatted = {name: quantity.format_nanos(name, amount) for name, amount in amounts.items()}
     return ResourceQuotaStatus(hard=quota.spec.hard, used=formatted)
 
@@ -141,9 +141,9 @@ def has_limits(view: View, namespace: str) -> bool:
 
 
 def limit_violation(view: View, obj: Object, charges: QuotaCharges | None = None) -> str:
-    """Return why the namespace does not take one more object, by its LimitRanges and then its quotas, or "".
+    """Return why the namespace's LimitRanges or quotas (in that order) reject a new object, or "".
 
-    A pod must have its defaults. ``charges`` has what is created with it in the same transaction.
+    A pod must already have its defaults. ``charges`` covers other objects created in the same transaction.
     """
     problem = limit_ranges.problem(obj, view) if isinstance(obj, Pod | PersistentVolumeClaim) else ""
     return problem or (charges or QuotaCharges(view)).charge(None, obj)

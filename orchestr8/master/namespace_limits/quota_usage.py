@@ -1,4 +1,4 @@
-"""Calculate how much of a ResourceQuota an object uses, by the names that quotas give to resources. Pure.
+"""Compute how much of a ResourceQuota an object uses, keyed by the quota's resource names. Pure.
 
 Source: Kubernetes, "Resource Quotas".
 """
@@ -29,7 +29,7 @@ from orchestr8.store.view import View
 _ONE = 10**9
 _CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
 _DEVICES_SUFFIX = ".deviceclass.resource.k8s.io/devices"
-# The names of the resource that counts the objects of a kind: the one for any kind, and the short one of some kinds.
+# Object count resource names: the generic ``count/...`` form, and the short form that some kinds have.
 _COUNT_NAMES = {
     kind.cls: f"count/{kind.plural}" + (f".{kind.group}" if kind.group else "")
     for kind in kinds.KINDS
@@ -42,9 +42,9 @@ _CLASS_BY_COUNT_NAME = {name: cls for names in (_COUNT_NAMES, _SHORT_COUNT_NAMES
 
 
 def total_usage(view: View, quota: ResourceQuota, now: datetime | None = None) -> dict[str, int]:
-    """Return what all objects use together, like ``usage_of``.
+    """Return the total ``usage_of`` all objects in the quota's namespace.
 
-    With ``now``, pods that should be gone by then do not count.
+    If ``now`` is given, terminating pods that are overdue at that time are not counted.
     """
     total = dict.fromkeys(quota.spec.hard, 0)
     for cls in {_class_using(name) for name in quota.spec.hard} - {None}:
@@ -57,7 +57,7 @@ def total_usage(view: View, quota: ResourceQuota, now: datetime | None = None) -
 
 
 def usage_of(view: View, quota: ResourceQuota, obj: Object, now: datetime | None = None) -> dict[str, int]:
-    """Return what ``obj`` uses of the resources that the quota limits, in units of 10^-9."""
+    """Return the usage by ``obj`` of the resources that the quota limits, in units of 10^-9."""
     if not applies_to(quota, obj):
         return {}
     hard = quota.spec.hard
@@ -80,15 +80,15 @@ def applies_to(quota: ResourceQuota, obj: Object) -> bool:
 
 
 def is_overdue(pod: Pod, now: datetime) -> bool:
-    """Return whether a pod should be gone by now.
+    """Return whether a terminating pod should have been removed by now.
 
-    Its node does not answer, and must not prevent its replacement.
+    Its node is not responding, and the pod must not block its replacement.
     """
     return (end := stops_counting_at(pod)) is not None and end <= now
 
 
 def stops_counting_at(pod: Pod) -> datetime | None:
-    """Return when a pod that is being deleted no longer counts."""
+    """Return when a terminating pod stops counting against quotas."""
     meta = pod.metadata
     if meta.deletion_timestamp is None or meta.deletion_grace_period_seconds is None:
         return None
@@ -109,9 +109,9 @@ def _class_using(resource: str) -> type[Object] | None:
 
 
 def _custom_kind(view: View, resource: str) -> str:
-    """Return the custom kind that ``count/PLURAL.GROUP`` counts, as the store names it; "" for other resources.
+    """Return the stored name of the custom kind that ``count/PLURAL.GROUP`` counts, or "" for other resources.
 
-    Its definition has the name PLURAL.GROUP.
+    The kind's definition is named PLURAL.GROUP.
     """
     name = resource.removeprefix("count/")
     if resource in _CLASS_BY_COUNT_NAME or name == resource:
@@ -142,14 +142,14 @@ def _amounts(obj: Object, names: Iterable[str], now: datetime | None) -> Iterato
 
 
 def _device_amounts(claim: ResourceClaim) -> Iterable[tuple[str, int]]:
-    """Return the most devices of each class that the claim can get, whichever of its alternatives are chosen."""
+    """Return the maximum number of devices of each class that the claim can get, over all its alternatives."""
     total: Counter[str] = Counter()
     for request in claim.spec.devices.requests:
-        most: Counter[str] = Counter()
-        for way in (request.exactly,) if request.exactly is not None else request.first_available:
-            count = CLAIM_DEVICES_MAX if way.allocation_mode == "All" else way.count or 1
-            most |= Counter({way.device_class_name + _DEVICES_SUFFIX: count * _ONE})
-        total += most
+        maximum: Counter[str] = Counter()
+        for alternative in (request.exactly,) if request.exactly is not None else request.first_available:
+            count = CLAIM_DEVICES_MAX if alternative.allocation_mode == "All" else alternative.count or 1
+            maximum |= Counter({alternative.device_class_name + _DEVICES_SUFFIX: count * _ONE})
+        total += maximum
     return total.items()
 
 

@@ -1,12 +1,12 @@
-"""Decide what one node may see, and which messages bring it up to date.
+"""Decide which objects a node may see, and build the messages that bring it up to date.
 
-A node sees its own Pods, their Namespaces, the ConfigMaps, Secrets, claims and volumes that they refer to, the volumes
-whose folders it is to remove, every Service, EndpointSlice and ClusterTrustBundle, the ClusterSettings, and every Node,
-trimmed to what routing needs.
+A node sees its own Pods and their Namespaces; the ConfigMaps, Secrets, claims and volumes that they reference; the
+volumes whose directories it must remove; every Service, EndpointSlice and ClusterTrustBundle; the ClusterSettings; and
+every Node, reduced to the fields needed for routing.
 
-``NodeAssignments`` remembers what the worker was sent of its own objects, so that any set of keys that may have changed
-can be turned into messages. A key is sent once however often it changed: a slow worker skips versions but never falls
-behind. Pure but for that memory.
+``NodeAssignments`` remembers which node-specific objects the worker was sent, so it can turn any set of possibly
+changed keys into messages. A key is sent once no matter how often it changed, so a slow worker skips versions but never
+falls behind. Pure apart from that state.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
 PUBLIC_KINDS = ("ClusterSettings", "ClusterTrustBundle", "LoadedImage", "Service", "EndpointSlice", "Node")
-# A pod's needs are told before the pod: the worker can start it as soon as it knows it.
-_TOLD_FIRST = (
+# Send a pod's dependencies first, so that the worker can start the pod on arrival.
+_SEND_ORDER = (
     "ClusterSettings",
     "ClusterTrustBundle",
     "LoadedImage",
@@ -58,34 +58,35 @@ _TOLD_FIRST = (
     "NetworkPolicy",
     "Pod",
 )
-_ORDER = {kind: i for i, kind in enumerate(_TOLD_FIRST)}
-_PART_BYTES = 1 << 20  # so that a part fits a frame
+_ORDER = {kind: i for i, kind in enumerate(_SEND_ORDER)}
+_PART_BYTES = 1 << 20  # keeps each part within one frame
 
-ObjectUpdate = tuple[Key, bytes | None]  # None: the worker must forget the key
+ObjectUpdate = tuple[Key, bytes | None]  # None: the worker must delete the key
 
 
 class NodeAssignments:
-    """Tracks what one worker was sent.
+    """Record of the objects that one worker has been sent.
 
-    ``refers_to``: what the node's pods and the settings need now beside the public kinds, present or not; network
-    policies are followed by ``policies``. ``peers``: the peer sets, shared by all nodes that are served from here.
+    ``refers_to`` counts references from the node's pods and the settings to objects of non-public kinds, whether or not
+    they exist. ``policies`` tracks network policies. ``peers`` holds the peer sets, which are shared by all nodes
+    connected to this master.
     """
 
     def __init__(self, node: str, peers: PolicyPeerSets | None = None) -> None:
         self.node = node
         self.policies = NodePolicySelection(node, peers if peers is not None else PolicyPeerSets())
         self.refers_to: dict[Key, int] = {}
-        self._has: dict[Key, bytes] = {}
+        self._sent: dict[Key, bytes] = {}
         self._pods: dict[Key, frozenset[Key]] = {}
 
     def full_state(self, view: View) -> list[dict[str, Any]]:
-        """Return the full set as messages, forgetting what was sent before."""
-        self.refers_to, self._has, self._pods = {}, {}, {}
+        """Return messages with the node's complete state, discarding the record of earlier messages."""
+        self.refers_to, self._sent, self._pods = {}, {}, {}
         self.policies.close()
         keys: list[Key] = [stored.key for kind in PUBLIC_KINDS for stored in view.stored_list(kind)]
         keys += [stored.key for stored in view.stored_list("PersistentVolume")]
         keys += [_key(pod) for pod in view.pods_on(self.node)]
-        updates = [(key, data) for key, data in self._tell(view, keys) if data is not None]
+        updates = [(key, data) for key, data in self._collect_updates(view, keys) if data is not None]
         parts = list(_parts(updates)) or [[]]
         last = len(parts) - 1
         messages: list[dict[str, Any]] = []
@@ -99,8 +100,8 @@ class NodeAssignments:
         return messages
 
     def changes(self, view: View, keys: Iterable[Key]) -> list[dict[str, Any]]:
-        """Return messages with what is new among ``keys``; none if the worker knows it all."""
-        updates = self._tell(view, keys)
+        """Return messages for the changes among ``keys``; none if the worker is up to date."""
+        updates = self._collect_updates(view, keys)
         deleted = [[*key] for key, data in updates if data is None]
         parts = _parts((key, data) for key, data in updates if data is not None)
         messages = [{"revision": view.revision, "put": _objects(part), "gone": []} for part in parts]
@@ -113,37 +114,39 @@ class NodeAssignments:
     def is_needed(self, key: Key) -> bool:
         return key in self.refers_to
 
-    def _tell(self, view: View, keys: Iterable[Key]) -> list[ObjectUpdate]:
-        touched = dict.fromkeys(keys)
-        claims = {key for key in touched if key.kind == "PersistentVolumeClaim"}
-        if claims:  # one that is bound now leads to a volume
-            touched |= dict.fromkeys(pod for pod, needs in self._pods.items() if needs & claims)
-        for key in [key for key in touched if key.kind in ("Pod", "ClusterSettings")]:
-            for reference in self._refer(view, key):
-                touched[reference] = None
-        touched |= dict.fromkeys(self.policies.update(view, touched))
-        touched |= {key: None for key in self._has if key.kind == "PeerSet" and not self.policies.needs(key)}
+    def _collect_updates(self, view: View, keys: Iterable[Key]) -> list[ObjectUpdate]:
+        dirty = dict.fromkeys(keys)
+        claims = {key for key in dirty if key.kind == "PersistentVolumeClaim"}
+        if claims:  # a newly bound claim adds a reference to its volume
+            dirty |= dict.fromkeys(pod for pod, needs in self._pods.items() if needs & claims)
+        for key in [key for key in dirty if key.kind in ("Pod", "ClusterSettings")]:
+            for reference in self._update_references(view, key):
+                dirty[reference] = None
+        dirty |= dict.fromkeys(self.policies.update(view, dirty))
+        dirty |= {key: None for key in self._sent if key.kind == "PeerSet" and not self.policies.needs(key)}
         updates: list[ObjectUpdate] = []
-        for key in sorted(touched, key=lambda key: (_ORDER[key.kind], key)):
-            data = self._visible(view, key)
-            if key.kind not in PUBLIC_KINDS:  # those are the same for all: remembering them per worker would add up
-                if data == self._has.get(key):
+        for key in sorted(dirty, key=lambda key: (_ORDER[key.kind], key)):
+            data = self._visible_data(view, key)
+            # public kinds are the same for all workers; tracking them per worker wastes memory
+            if key.kind not in PUBLIC_KINDS:
+                if data == self._sent.get(key):
                     continue
                 if data is None:
-                    del self._has[key]
+                    del self._sent[key]
                 else:
-                    self._has[key] = data
+                    self._sent[key] = data
             updates.append((key, data))
         return updates
 
-    def _refer(self, view: View, key: Key) -> frozenset[Key]:
-        """Follow the references of one pod or of the settings; return those that began or ended with this change."""
+    def _update_references(self, view: View, key: Key) -> frozenset[Key]:
+        """Update the references of one pod or of the settings. Return those that were added or removed."""
         old = self._pods.pop(key, frozenset())
         new: frozenset[Key] = frozenset()
         if key.kind == "ClusterSettings":
             self._pods[key] = new = registry_secrets(settings.cluster_settings(view))
-        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_to_run(view, pod):
-            # The logs of a deleted pod are kept under the uid of its namespace: one made anew must not read them.
+        elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_assigned(view, pod):
+            # Logs of deleted pods are stored under the namespace's uid, so that a re-created namespace cannot read
+            # them.
             self._pods[key] = new = needed_objects(view, pod) | {Key("Namespace", "", key.namespace)}
         for reference in new - old:
             self.refers_to[reference] = self.refers_to.get(reference, 0) + 1
@@ -153,9 +156,12 @@ class NodeAssignments:
                 del self.refers_to[reference]
         return new ^ old
 
-    def _is_to_run(self, view: View, pod: Pod) -> bool:
-        """Return whether the pod is this node's. An older worker, which would start it without its devices, hears of
-        a new pod with claims only when that is deleted."""
+    def _is_assigned(self, view: View, pod: Pod) -> bool:
+        """Return whether the pod should be sent to this node.
+
+        An older worker would start a pod with resource claims without its devices, so it is only sent such a new pod
+        once the pod is being deleted.
+        """
         if pod.spec.node_name != self.node:
             return False
         if not pod.spec.resource_claims or pod.status.start_time or pod.metadata.deletion_timestamp:
@@ -163,12 +169,13 @@ class NodeAssignments:
         node = view.get(Node, "", self.node)
         return node is not None and runs_claims(node)
 
-    def _visible(self, view: View, key: Key) -> bytes | None:
+    def _visible_data(self, view: View, key: Key) -> bytes | None:
         if key.kind in ("NetworkPolicy", "PeerSet"):
             return self.policies.data(view, key)
         stored = view.stored(*key)
         if stored is None and key.kind == "RuntimeClass" and key in self.refers_to:
-            # One without a handler keeps the pod from starting. Silence would not: older masters send no classes.
+            # Send a class without a handler to keep the pod from starting. Sending nothing would not work, because
+            # older masters never send classes.
             return codec.encode(RuntimeClass(metadata=ObjectMeta(name=key.name)))
         if stored is None:
             return None
@@ -181,7 +188,7 @@ class NodeAssignments:
 
 
 def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:
-    """Return whether every node may see a change, and the nodes whose own pod it changes."""
+    """Return whether the change is visible to every node, and the nodes that it affects individually."""
     if change.key.kind == "Node" and change.before is not None and change.after is not None:
         before, after = change.before.obj.metadata, change.after.obj.metadata
         devices_before, devices_after = (each.annotations.get(DEVICES_ANNOTATION) for each in (before, after))
@@ -197,7 +204,7 @@ def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:
 
 
 def is_own_report(change: Change, reported: PodStatus) -> bool:
-    """Return whether a pod changed by no more than ``reported``, the status that its own node reported last."""
+    """Return whether the only change to the pod is ``reported``, the last status that its node sent."""
     before = change.before.obj if change.before is not None else None
     after = change.after.obj if change.after is not None else None
     if not isinstance(before, Pod) or not isinstance(after, Pod) or after.status != reported:
@@ -208,7 +215,7 @@ def is_own_report(change: Change, reported: PodStatus) -> bool:
 
 
 def needed_objects(view: View, pod: Pod) -> frozenset[Key]:
-    """Return what the pod names, and the volumes that its claims are bound to."""
+    """Return the objects that the pod references, and the volumes that its claims are bound to."""
     named = referenced_objects(pod)
     if pod.spec.runtime_class_name:
         named |= {Key("RuntimeClass", "", pod.spec.runtime_class_name)}
@@ -218,13 +225,13 @@ def needed_objects(view: View, pod: Pod) -> frozenset[Key]:
 
 
 def referenced_objects(pod: Pod) -> frozenset[Key]:
-    """Return the ConfigMaps, Secrets and claims that the pod names anywhere."""
+    """Return all ConfigMaps, Secrets and claims that the pod references."""
     namespace = pod.metadata.namespace or ""
     named = {("Secret", each.name) for each in pod.spec.image_pull_secrets}
     for container in pod.spec.all_containers:
-        named |= _of_container(container)
+        named |= _container_references(container)
     for volume in pod.spec.volumes:
-        named |= _of_volume(volume)
+        named |= _volume_references(volume)
     named |= {("PersistentVolumeClaim", use.claim) for use in claims_of(pod)}
     if pod.spec.resource_claims:
         named |= {("ResourceClaim", name) for name in claim_names(pod).values()}
@@ -232,37 +239,43 @@ def referenced_objects(pod: Pod) -> frozenset[Key]:
 
 
 def registry_secrets(config: ClusterSettings) -> frozenset[Key]:
-    """Return the Secrets with which every node may pull images."""
+    """Return the registry Secrets that every node may use to pull images."""
     named = [registry.credentials for registry in config.spec.registries]
     return frozenset(Key("Secret", "kube-system", each.name) for each in named if each is not None and each.name)
 
 
 @lru_cache(maxsize=8_192)
 def public_node(json: bytes, own: bool = False) -> bytes:
-    """Reduce a Node to what nodes may see of it: name, zone, addresses, pod ranges, public keys, readiness.
+    """Reduce a Node to the fields that nodes may see: name, zone, addresses, pod CIDRs, public keys and readiness.
 
-    ``own``: with all labels, by which a node checks pods that name it themselves, and the names of its devices.
-    The result is cached.
+    With ``own``, also include the device names and all labels, which the node uses to check pods that set nodeName
+    directly. The result is cached.
     """
     node: Node = codec.decode("Node", json)
     labels = {name: value for name, value in node.metadata.labels.items() if own or name == ZONE_LABEL}
-    noted = {name: value for name, value in node.metadata.annotations.items() if own and name == DEVICES_ANNOTATION}
+    kept_annotations = {
+        name: value for name, value in node.metadata.annotations.items() if own and name == DEVICES_ANNOTATION
+    }
     ready = tuple(NodeCondition(type=c.type, status=c.status) for c in node.status.conditions if c.type == "Ready")
     return codec.encode(
         Node(
-            metadata=ObjectMeta(name=node.metadata.name, uid=node.metadata.uid, labels=labels, annotations=noted),
+            metadata=ObjectMeta(
+                name=node.metadata.name, uid=node.metadata.uid, labels=labels, annotations=kept_annotations
+            ),
             spec=NodeSpec(pod_cidr=node.spec.pod_cidr, pod_cidrs=node.spec.pod_cidrs),
-            status=NodeStatus(addresses=node.status.addresses, conditions=ready, overlay=_keys(node.status.overlay)),
+            status=NodeStatus(
+                addresses=node.status.addresses, conditions=ready, overlay=_public_overlay(node.status.overlay)
+            ),
         )
     )
 
 
-def _keys(overlay: NodeOverlay | None) -> NodeOverlay | None:
-    """Return what other nodes need of the overlay's state: the rest would only be sent again and again."""
+def _public_overlay(overlay: NodeOverlay | None) -> NodeOverlay | None:
+    """Return the overlay fields that other nodes need. The rest would only cause needless updates."""
     return None if overlay is None else NodeOverlay(keys=overlay.keys, settled_generation=overlay.settled_generation)
 
 
-def _of_container(container: Container) -> set[tuple[str, str | None]]:
+def _container_references(container: Container) -> set[tuple[str, str | None]]:
     named: set[tuple[str, str | None]] = set()
     for source in container.env_from:
         if source.config_map_ref is not None:
@@ -279,7 +292,7 @@ def _of_container(container: Container) -> set[tuple[str, str | None]]:
     return named
 
 
-def _of_volume(volume: Volume) -> set[tuple[str, str | None]]:
+def _volume_references(volume: Volume) -> set[tuple[str, str | None]]:
     named: set[tuple[str, str | None]] = set()
     if volume.config_map is not None:
         named.add(("ConfigMap", volume.config_map.name))

@@ -1,8 +1,8 @@
-"""Send every connected worker what changed for it, from one watch of the store for all of them.
+"""Stream changes to every connected worker from a single watch of the store.
 
-A change marks keys as dirty for the workers it concerns. Each worker's stream turns its dirty keys into messages from
-the state as it is when the worker can take more. So a worker costs memory for keys, never for versions, and a slow one
-holds up nobody. When this master itself lost its place in the history, every worker gets its full set again.
+A change marks keys as dirty for the affected workers. When a worker is ready to receive, its stream builds messages for
+the dirty keys from the current state. Memory per worker therefore grows with keys, not versions, and a slow worker does
+not delay the others. If this master's watch expires, every worker is sent its full state again.
 """
 
 from __future__ import annotations
@@ -29,13 +29,12 @@ _NEEDED_BY_PODS = ("ConfigMap", "Namespace", "PersistentVolumeClaim", "ResourceC
 
 
 class Feed:
-    """Collects what one worker is to be sent."""
+    """Pending updates for one worker."""
 
     def __init__(self, node: str, peers: PolicyPeerSets) -> None:
         self.assigned = NodeAssignments(node, peers)
-        self.reported_statuses: dict[
-            Key, PodStatus
-        ] = {}  # by this worker, as it stands in the store once it is written
+        # Statuses reported by this worker, in the form in which they will be stored.
+        self.reported_statuses: dict[Key, PodStatus] = {}
         self._dirty: dict[Key, None] = {}
         self._full = True
         self._changed = trio.Event()
@@ -58,7 +57,7 @@ class Feed:
         await self._changed.wait()
 
     def messages(self, store: NodeStore) -> list[dict[str, Any]]:
-        """Return what to send now; the next ``wait`` is for later changes."""
+        """Return the messages to send now. The next ``wait`` blocks until a later change."""
         self._changed = trio.Event()
         dirty, full = self._dirty, self._full
         self._dirty, self._full = {}, False
@@ -67,9 +66,9 @@ class Feed:
 
 
 class Feeds:
-    """Serves all workers that listen on this master.
+    """Feeds of all workers connected to this master.
 
-    ``run`` follows the store; ``serve`` is one worker's stream.
+    ``run`` watches the store; ``serve`` handles one worker's stream.
     """
 
     def __init__(self, store: NodeStore) -> None:
@@ -78,31 +77,31 @@ class Feeds:
         self._peers = PolicyPeerSets()
 
     async def serve(self, node: str, stream: MessageStream) -> None:
-        with self._listening(node) as feed:
+        with self._subscribe(node) as feed:
             while True:
                 await feed.wait()
                 for message in feed.messages(self._store):
                     await stream.send(message)
 
     async def run(self) -> None:
-        """Follow the store; never returns."""
+        """Watch the store forever."""
         while True:
             try:
                 async with self._store.watch(self._store.revision) as changes:
-                    self._mark_everybody()  # what changed before the watch began
+                    self._resync_all()  # covers changes from before the watch started
                     while True:
                         for change in await anext(changes):
                             self._mark(change)
             except Expired:
-                _log.info("assignments lost their place in the history and are sent in full")
+                _log.info("the assignments watch expired; resending the full state")
 
     def remember_report(self, node: str, pod: Key, status: PodStatus) -> None:
-        """Remember a status that the node is about to write: it need not be sent back."""
+        """Remember a status that the node is about to write, so that it is not echoed back."""
         for feed in self._feeds.get(node, ()):
             feed.reported_statuses[pod] = status
 
     @contextmanager
-    def _listening(self, node: str) -> Iterator[Feed]:
+    def _subscribe(self, node: str) -> Iterator[Feed]:
         feed = Feed(node, self._peers)
         self._feeds.setdefault(node, {})[feed] = None
         try:
@@ -114,8 +113,8 @@ class Feeds:
                 del self._feeds[node]
 
     def _mark(self, change: Change) -> None:
-        everybody, nodes = affected_nodes(change)
-        if everybody or change.key.kind in ("PersistentVolume", "NetworkPolicy"):
+        affects_all, nodes = affected_nodes(change)
+        if affects_all or change.key.kind in ("PersistentVolume", "NetworkPolicy"):
             for feed in self._all():
                 feed.mark(change.key)
         elif change.key.kind in _NEEDED_BY_PODS:
@@ -134,7 +133,7 @@ class Feeds:
                 if change.after is None:
                     feed.reported_statuses.pop(change.key, None)
 
-    def _mark_everybody(self) -> None:
+    def _resync_all(self) -> None:
         self._peers.forget()
         for feed in self._all():
             feed.mark_all()

@@ -1,8 +1,7 @@
-"""Probe whether the hosts of silent nodes still answer anybody. Runs on the leader, for
-controllers/failure_detector.py.
+"""Ping the hosts of nodes that have stopped sending heartbeats, for controllers/failure_detector.py.
 
-This master and two other nodes ping the host at the same time, again and again while it matters; one answer is enough.
-Nodes of older versions cannot ping: then the others decide.
+Runs on the leader. The leader and two other nodes ping the host concurrently, and repeat this while the result can
+affect eviction. One reply is enough. Nodes that run an older version cannot ping and are ignored.
 """
 
 from __future__ import annotations
@@ -24,22 +23,22 @@ from orchestr8.master.protocols import NodeStore
 from orchestr8.rpc.ping import reachable_address
 from orchestr8.wakeup import next_tick
 
-Ping = Callable[[str], Awaitable[bool]]  # whether the host with this address answers
+Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this address replies
 
-_OTHERS = 2
-_ROUND_SECONDS = limits.PING_SECONDS + 0.5  # with the way to the nodes that look
-# Afterwards the pods that somebody replaces are gone, whatever is seen.
+_PROBING_PEERS = 2
+_ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the probing nodes
+# After this time, pods that have a controller are evicted whatever the probes find.
 _PROBED_SECONDS = limits.NODE_LEASE_SECONDS + limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
 
 
 class PingAnswer(msgspec.Struct, frozen=True):
-    """Holds what a node answers to ``host.ping``."""
+    """A node's response to ``host.ping``."""
 
     answers: bool
 
 
 class HostProber:
-    """Probes silent hosts during one term of leadership. Make it inside trio."""
+    """Prober of unresponsive hosts for one leadership term. Must be created inside trio."""
 
     def __init__(
         self, store: NodeStore, heartbeats: Heartbeats, workers: WorkerSessions, ping: Ping, chance: Random
@@ -48,13 +47,13 @@ class HostProber:
         self._heartbeats = heartbeats
         self._workers = workers
         self._ping = ping
-        self._chance = chance
+        self._rng = chance
         self._leading_since = trio.current_time()
         self._answered: dict[str, float] = {}
         self._unanswered: dict[str, float] = {}
 
     def evidence(self, node: str) -> HostEvidence:
-        """Return what the probes have found out about the node's host."""
+        """Return the probe results for the node's host."""
         return HostEvidence(
             answered_at=self._answered.get(node, -math.inf),
             unanswered_at=self._unanswered.get(node, -math.inf),
@@ -62,7 +61,7 @@ class HostProber:
         )
 
     async def run(self) -> None:
-        """Probe silent hosts; never returns."""
+        """Probe unresponsive hosts forever."""
         probed: set[str] = set()
 
         async def probe(node: Node, others: list[str]) -> None:
@@ -76,10 +75,10 @@ class HostProber:
                 for node in silent:
                     if node.metadata.name not in probed:
                         probed.add(node.metadata.name)
-                        nursery.start_soon(probe, node, self._chance.sample(others, min(_OTHERS, len(others))))
+                        nursery.start_soon(probe, node, self._rng.sample(others, min(_PROBING_PEERS, len(others))))
 
     def _silent_and_healthy(self) -> tuple[list[Node], list[str]]:
-        """Return the silent nodes that are neither alive nor given up yet, and the names of the healthy ones."""
+        """Return the unresponsive nodes that are still worth probing, and the names of the healthy nodes."""
         now, silent, healthy = trio.current_time(), [], []
         for node in self._store.view().list(Node):
             seconds = now - max(self._heartbeats.last_seen(node.metadata.name), self._leading_since)
@@ -90,8 +89,8 @@ class HostProber:
         return silent, healthy
 
     async def _probe(self, node: Node, others: list[str]) -> None:
-        """Ask everybody once."""
-        began, name = trio.current_time(), node.metadata.name
+        """Ping the host once from this master and from each of ``others``."""
+        started, name = trio.current_time(), node.metadata.name
         address = reachable_address(node)
 
         def record(answers: bool) -> None:
@@ -99,21 +98,21 @@ class HostProber:
                 self._answered[name] = trio.current_time()
                 nursery.cancel_scope.cancel()
 
-        async def look() -> None:
+        async def ping_directly() -> None:
             record(await self._ping(address))
 
-        async def ask(peer: str) -> None:
+        async def ping_from_peer(peer: str) -> None:
             try:
                 async with self._workers.open_stream(peer, "host.ping", {"node": name}) as stream:
                     record(msgspec.convert(await stream.receive(), PingAnswer).answers)
             except (Orchestr8Error, msgspec.ValidationError, trio.EndOfChannel):
-                return  # it has left, or is of an older version: it has no opinion
+                return  # the peer has disconnected or runs an older version: ignore it
 
         with trio.move_on_after(_ROUND_SECONDS):
             async with trio.open_nursery() as nursery:
                 for peer in others:
-                    nursery.start_soon(ask, peer)
+                    nursery.start_soon(ping_from_peer, peer)
                 if address:
-                    nursery.start_soon(look)
-        if self._answered.get(name, -math.inf) < began:
-            self._unanswered[name] = began
+                    nursery.start_soon(ping_directly)
+        if self._answered.get(name, -math.inf) < started:
+            self._unanswered[name] = started

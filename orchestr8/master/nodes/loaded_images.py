@@ -1,11 +1,11 @@
-"""Serve nodes that share images which were loaded by hand.
+"""RPC methods through which nodes share manually loaded images.
 
-    stream image.fetch {digest, offset}      -> the bytes of a blob from there on, from another node that has it
+    stream image.fetch {digest, offset}      -> the blob's bytes from that offset, from another node that has it
     image.loaded {image, on: LoadedOn}       -> {}           recorded in the image's status
     image.check {images: [name]}             -> {gone: [name]}
 
-A master stores no blob, not even for a moment: pieces go through in the stream's window. Nodes are asked in random
-order, so that the ones that have it share the work.
+A master never stores a blob: it relays chunks within the stream's flow-control window. Source nodes are tried in random
+order to spread the load.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from orchestr8.names import NameGenerator
 from orchestr8.rpc.service import NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import View
 
-_ATTEMPTS = 20  # many nodes may say at once that they have it
+_ATTEMPTS = 20  # many nodes may report the image concurrently
 
 
 class FetchParams(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,13 +43,13 @@ class CheckParams(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LoadedImageService:
-    """Answers the image calls of nodes."""
+    """Handler of the nodes' image requests."""
 
     def __init__(self, store: NodeStore, workers: WorkerSessions, names: NameGenerator, chance: random.Random) -> None:
         self._store = store
         self._workers = workers
         self._names = names
-        self._chance = chance
+        self._rng = chance
 
     def service(self) -> RpcService:
         methods = {"image.loaded": self._loaded, "image.check": self._check}
@@ -59,29 +59,27 @@ class LoadedImageService:
         request = msgspec.convert(params, FetchParams)
         requesting_node = node_name(peer)
         nodes = [node for node in nodes_with_blob(self._store.view(), request.digest) if node != requesting_node]
-        self._chance.shuffle(nodes)
+        self._rng.shuffle(nodes)
         problems: list[str] = []
         for node in nodes:
             sent = False
             try:
                 get = {"digest": request.digest, "offset": request.offset}
                 async with self._workers.open_stream(node, "image.blob.get", get) as source:
-                    async for piece in source:
+                    async for chunk in source:
                         sent = True
-                        await stream.send(piece)
+                        await stream.send(chunk)
                 return
             except (Unavailable, NotFound) as error:
-                if sent:  # the node asks again for the rest
+                if sent:  # the node requests the remainder again
                     raise
                 problems.append(f"{node}: {error.message}")
-        raise Unavailable(
-            f"no node that has {request.digest} can be asked now ({'; '.join(problems) or 'there is none'})"
-        )
+        raise Unavailable(f"no node that has {request.digest} is reachable ({'; '.join(problems) or 'no node has it'})")
 
     async def _loaded(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         report = msgspec.convert(params, LoadedParams)
         if report.on.node != node_name(peer):
-            raise Forbidden(f"node {node_name(peer)} may not speak for node {report.on.node}")
+            raise Forbidden(f"node {node_name(peer)} may not report on behalf of node {report.on.node}")
         for _ in range(_ATTEMPTS - 1):
             try:
                 return await self._record(report)
@@ -92,23 +90,23 @@ class LoadedImageService:
     async def _record(self, params: LoadedParams) -> dict[str, Any]:
         image = self._store.view().get(LoadedImage, "", params.image)
         if image is None:
-            raise NotFound(f"loaded image {params.image} is gone")
-        shall = with_node_state(image, params.on)
-        if shall != image:
-            step = TransactionStep((unchanged(image),), (put(shall),))
+            raise NotFound(f"loaded image {params.image} no longer exists")
+        updated = with_node_state(image, params.on)
+        if updated != image:
+            step = TransactionStep((unchanged(image),), (put(updated),))
             await self._store.propose(transaction(self._names.uid(), [step]))
         return {}
 
     async def _check(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         request = msgspec.convert(params, CheckParams)
         node_name(peer)
-        await self._store.read_barrier()  # a master that is cut off must not have images removed
+        await self._store.read_barrier()  # a partitioned master must not cause images to be removed
         view = self._store.view()
         return {"gone": [name for name in request.images if view.get(LoadedImage, "", name) is None]}
 
 
 def nodes_with_blob(view: View, digest: str) -> list[str]:
-    """Return the nodes that have a blob, as far as is known. Only blobs of images that exist now are handed on."""
+    """Return the nodes known to have a blob. Only blobs of existing images are shared."""
     nodes: dict[str, None] = {}
     for image in view.list(LoadedImage):
         if any(blob.digest == digest for blob in image.spec.blobs):
@@ -119,7 +117,7 @@ def nodes_with_blob(view: View, digest: str) -> list[str]:
 
 
 def with_node_state(image: LoadedImage, on: LoadedOn) -> LoadedImage:
-    """Return the image with this node's state in place of what the node reported before."""
+    """Return the image with the node's previous state replaced by ``on``."""
     others = [entry for entry in image.status.nodes if entry.node != on.node]
     nodes = tuple(sorted([*others, on], key=lambda entry: entry.node))
     return msgspec.structs.replace(image, status=LoadedImageStatus(nodes=nodes))

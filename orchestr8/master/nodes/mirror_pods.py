@@ -1,9 +1,11 @@
-"""Keep a mirror pod for each static pod of a node, as the node asks for.
+"""Maintain a mirror pod for each static pod that a node reports.
 
-    node.mirror_pods   {pods: [JSON of a static Pod]}   -> {refused: [words]}
+    node.mirror_pods   {pods: [JSON of a static Pod]}   -> {refused: [message]}
 
-A node may only mirror what gives it no further rights: a pod bound to itself, that refers to no other object and that
-its namespace's pod security allows. Source: Kubernetes, "Create static Pods" and "NodeRestriction".
+A mirror pod must not give the node any additional permissions: it must be bound to that node, reference no other
+object, and satisfy its namespace's pod security level.
+
+Source: Kubernetes, "Create static Pods" and "NodeRestriction".
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ class _Params(msgspec.Struct, frozen=True):
 
 
 def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> RpcService:
-    """Return the method. It raises Conflict when a write was overtaken; the node asks until its mirrors are right."""
+    """Return the RPC service. It raises Conflict on a concurrent write; the node retries until its mirrors match."""
 
     async def mirror(peer: RpcPeer, params: Any) -> dict[str, Any]:
         static = [codec.decode("Pod", data) for data in msgspec.convert(params, _Params).pods]
@@ -48,10 +50,10 @@ def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> 
         node = view.get(Node, "", node_name(peer))
         if node is None:
             raise NotFound(f"node {node_name(peer)} is not registered: register first")
-        steps, refused = decide(view, node, static, clock.now(), names)
+        steps, rejected = decide(view, node, static, clock.now(), names)
         for step in steps:
             await store.propose(transaction(names.uid(), [step]))
-        return {"refused": refused}
+        return {"refused": rejected}
 
     return RpcService({"node.mirror_pods": mirror}, roles=(NODES,))
 
@@ -59,31 +61,31 @@ def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> 
 def decide(
     view: View, node: Node, static: Sequence[Pod], now: dt.datetime, names: NameGenerator
 ) -> tuple[list[TransactionStep], list[str]]:
-    """Return the writes for the mirrors of all static pods of a node, and in words which pods get none.
+    """Return the writes that reconcile a node's mirror pods, and a message for each rejected pod.
 
-    An outdated or deleted mirror is only removed; the node hears of that and asks again. A new one does not pass
-    ``pod_admission.apply_admission``, which would give it an account with its token and pull secrets.
+    An outdated or deleted mirror is only removed; the node sees the removal and calls again. A new mirror skips
+    ``pod_admission.apply_admission``, which would give it a service account, a token and pull secrets.
     """
-    wanted = {key_of(pod): pod for pod in static}
-    steps, refused = [], []
+    desired = {key_of(pod): pod for pod in static}
+    steps, rejected = [], []
     for pod in view.pods_on(node.metadata.name):
         if uid := mirrored_uid(pod):
-            own = wanted.pop(key_of(pod), None)
-            if own is None or own.metadata.uid != uid or pod.metadata.deletion_timestamp is not None:
+            static_pod = desired.pop(key_of(pod), None)
+            if static_pod is None or static_pod.metadata.uid != uid or pod.metadata.deletion_timestamp is not None:
                 outcome = deletion.delete(pod, DeleteOptions(grace_period_seconds=0), now)
                 if isinstance(outcome, deletion.RemoveNow):
                     steps.append(TransactionStep((unchanged(pod),), (Delete(key_of(pod)),)))
-                elif outcome.obj != pod:  # finalizers hold it
+                elif outcome.obj != pod:  # finalizers block the deletion
                     steps.append(TransactionStep((unchanged(pod),), (put(outcome.obj),)))
-    for key, pod in wanted.items():
+    for key, pod in desired.items():
         mirror = _mirror(pod, node)
         if problem := _problem(view, node, mirror):
-            refused.append(f"{key.namespace}/{key.name}: {problem}")
+            rejected.append(f"{key.namespace}/{key.name}: {problem}")
         else:
             mirror = with_metadata(mirror, uid=names.uid(), creation_timestamp=to_seconds(now), generation=1)
             compares = (Compare(key, ABSENT), Compare(Key("Namespace", "", key.namespace), PRESENT))
             steps.append(TransactionStep(compares, (put(pod_admission.with_priority(mirror, view)),)))
-    return steps, refused
+    return steps, rejected
 
 
 def _mirror(pod: Pod, node: Node) -> Pod:
@@ -103,9 +105,9 @@ def _mirror(pod: Pod, node: Node) -> Pod:
 def _problem(view: View, node: Node, mirror: Pod) -> str:
     meta = mirror.metadata
     if not mirrored_uid(mirror) or not meta.name.endswith(f"-{node.metadata.name}"):
-        return "a static pod has a uid, and its name ends with that of its node"
+        return "a static pod must have a uid, and its name must end with the name of its node"
     if view.stored(*key_of(mirror)) is not None:
-        return "another pod has this name"
+        return "another pod already has this name"
     namespace = view.get(Namespace, "", meta.namespace)
     if namespace is None or namespace.metadata.deletion_timestamp is not None:
         return f'namespace "{meta.namespace}" does not exist or is being deleted'

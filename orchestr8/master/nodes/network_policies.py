@@ -1,11 +1,12 @@
-"""Decide what nodes see of NetworkPolicies: those that select a pod of theirs, and the peers that these let through.
+"""Decide which NetworkPolicies a node sees (those that select one of its pods), and which peers they allow. Pure.
 
-Selectors of peers are resolved here, on whatever master the node listens to, from that master's own state. Nothing of
-it is stored, so a pod that comes or goes costs no write, and no node learns of a pod that none of its policies names. A
-node can only speak for addresses of its own range: whatever it reports, it gets nobody else's let in or out.
+Peer selectors are resolved by the master that the node is connected to, from its local state. The result is not stored,
+so creating or deleting a pod costs no extra write, and a node never learns about a pod that none of its policies
+selects. Only addresses within a node's own pod CIDR are used, so a node cannot get other addresses allowed by reporting
+them.
 
-The peers of one selection are sent as one set for each node that they run on. A change of a pod makes one such set
-dirty, and it is computed once however many nodes receive it. Pure. See docs/development/design/network-policies.md.
+The peers of a selection are sent as one set per node that they run on. A pod change invalidates one such set, which is
+recomputed once however many nodes receive it. See docs/development/design/network-policies.md.
 """
 
 from __future__ import annotations
@@ -28,15 +29,15 @@ _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class PolicyPeerSets:
-    """Computes the peer sets of all selections that any node needs now.
+    """Cache of the peer sets of all selections that any node currently needs.
 
-    One instance serves all nodes that listen on this master.
+    One instance is shared by all nodes connected to this master.
     """
 
     def __init__(self) -> None:
         self._selections: dict[str, PeerSelection] = {}
         self._users: Counter[str] = Counter()
-        self._made: dict[Key, bytes | None] = {}
+        self._cache: dict[Key, bytes | None] = {}
 
     def use(self, selection: PeerSelection) -> None:
         self._users[selection.id] += 1
@@ -46,22 +47,22 @@ class PolicyPeerSets:
         self._users[id_] -= 1
         if not self._users[id_]:
             del self._users[id_], self._selections[id_]
-            for key in [key for key in self._made if key.name == id_]:
-                del self._made[key]
+            for key in [key for key in self._cache if key.name == id_]:
+                del self._cache[key]
 
     def forget(self) -> None:
-        """Drop every computed set, because changes were missed."""
-        self._made.clear()
+        """Invalidate all cached sets, after changes were missed."""
+        self._cache.clear()
 
     def affected(self, change: Change, view: View) -> set[Key]:
-        """Return the sets that a change of the store changes, and drop them."""
+        """Invalidate and return the sets that a change in the store affects."""
         affected: set[Key] = set()
         if not self._selections:
             return affected
         before, after = (side.obj if side is not None else None for side in (change.before, change.after))
         if change.key.kind == "Pod":
             pods = [pod for pod in (before, after) if isinstance(pod, Pod)]
-            if len({_outline(pod) for pod in pods}) == 1 and len(pods) == 2:
+            if len({_selection_inputs(pod) for pod in pods}) == 1 and len(pods) == 2:
                 return affected
             for id_, selection in self._selections.items():
                 affected |= {
@@ -79,51 +80,50 @@ class PolicyPeerSets:
                 if selector.matches(labels[0]) != selector.matches(labels[1]):
                     if nodes is None:
                         nodes = {pod.spec.node_name or "" for pod in view.list(Pod, change.key.name)}
-                    # Pods that have left a node since were told by the labels of before: their sets, too.
-                    nodes_told = {key.namespace for key in self._made if key.name == id_}
-                    affected |= {Key("PeerSet", node, id_) for node in nodes | nodes_told}
+                    # Also invalidate the cached sets: they may hold since-removed pods that matched the old labels.
+                    cached_nodes = {key.namespace for key in self._cache if key.name == id_}
+                    affected |= {Key("PeerSet", node, id_) for node in nodes | cached_nodes}
         elif change.key.kind == "Node":
             ranges = [each.spec.pod_ranges if isinstance(each, Node) else () for each in (before, after)]
             if ranges[0] != ranges[1]:
                 affected |= {Key("PeerSet", change.key.name, id_) for id_ in self._selections}
         for key in affected:
-            self._made.pop(key, None)
+            self._cache.pop(key, None)
         return affected
 
     def data(self, view: View, key: Key) -> bytes | None:
-        """Return one encoded set, or None when it is empty or nobody needs it."""
-        if key not in self._made and key.name in self._selections:
-            self._made[key] = _encoded(view, key, self._selections[key.name])
-        return self._made.get(key)
+        """Return one encoded set, or None if it is empty or no node needs it."""
+        if key not in self._cache and key.name in self._selections:
+            self._cache[key] = _encode_peer_set(view, key, self._selections[key.name])
+        return self._cache.get(key)
 
 
 class NodePolicySelection:
-    """Tracks which policies and peer sets one node needs.
+    """The policies and peer sets that one node needs.
 
-    ``update`` learns of it from the keys that changed. Call ``close`` in the end.
+    Call ``update`` with the keys that changed, and ``close`` when finished.
     """
 
     def __init__(self, node: str, peers: PolicyPeerSets) -> None:
         self._node = node
         self._peers = peers
-        self._chosen: dict[
-            str, dict[Key, tuple[PeerSelection, ...]]
-        ] = {}  # by namespace: policies that select a pod here
+        # By namespace: the policies that select a pod on this node.
+        self._selected: dict[str, dict[Key, tuple[PeerSelection, ...]]] = {}
         self._uses: Counter[str] = Counter()
 
     def close(self) -> None:
-        """Release all selections; also needed before everything is sent anew."""
+        """Release all selections. Must also be called before resending the full state."""
         for id_ in self._uses:
             self._peers.release(id_)
-        self._chosen, self._uses = {}, Counter()
+        self._selected, self._uses = {}, Counter()
 
     def needs(self, key: Key) -> bool:
         if key.kind == "PeerSet":
             return key.name in self._uses
-        return key in self._chosen.get(key.namespace, {})
+        return key in self._selected.get(key.namespace, {})
 
     def data(self, view: View, key: Key) -> bytes | None:
-        """Return a policy or a peer set as this node may see it."""
+        """Return an encoded policy or peer set, or None if this node may not see it."""
         if not self.needs(key):
             return None
         if key.kind == "PeerSet":
@@ -132,25 +132,25 @@ class NodePolicySelection:
         return stored.json if stored is not None else None
 
     def update(self, view: View, touched: Iterable[Key]) -> set[Key]:
-        """Return the policies and sets that begin or end to be needed; ``needs`` tells which."""
+        """Return the policies and sets that became needed or unneeded; use ``needs`` to tell which."""
         changed_keys: set[Key] = set()
         used_before = set(self._uses)
         for namespace in {key.namespace for key in touched if key.kind in ("Pod", "NetworkPolicy")}:
-            old, new = self._chosen.pop(namespace, {}), self._choose(view, namespace)
+            old, new = self._selected.pop(namespace, {}), self._select_policies(view, namespace)
             if new:
-                self._chosen[namespace] = new
+                self._selected[namespace] = new
             changed_keys |= old.keys() ^ new.keys()
-            for selection in _of_all(new):
-                self._take(selection)
-            for selection in _of_all(old):
-                self._let_go(selection)
+            for selection in _all_selections(new):
+                self._acquire(selection)
+            for selection in _all_selections(old):
+                self._release(selection)
         changed = used_before ^ set(self._uses)
         if changed:
             nodes = [node.metadata.name for node in view.list(Node)]
             changed_keys |= {Key("PeerSet", node, id_) for id_ in changed for node in nodes}
         return changed_keys
 
-    def _choose(self, view: View, namespace: str) -> dict[Key, tuple[PeerSelection, ...]]:
+    def _select_policies(self, view: View, namespace: str) -> dict[Key, tuple[PeerSelection, ...]]:
         policies = view.list(NetworkPolicy, namespace)
         if not policies:
             return {}
@@ -161,12 +161,12 @@ class NodePolicySelection:
             if any(selectors.from_object(policy.spec.pod_selector).matches(pod.metadata.labels) for pod in pods)
         }
 
-    def _take(self, selection: PeerSelection) -> None:
+    def _acquire(self, selection: PeerSelection) -> None:
         self._uses[selection.id] += 1
         if self._uses[selection.id] == 1:
             self._peers.use(selection)
 
-    def _let_go(self, selection: PeerSelection) -> None:
+    def _release(self, selection: PeerSelection) -> None:
         self._uses[selection.id] -= 1
         if not self._uses[selection.id]:
             del self._uses[selection.id]
@@ -177,11 +177,11 @@ def _distinct(selected: Iterable[PeerSelection]) -> tuple[PeerSelection, ...]:
     return tuple({each.id: each for each in selected}.values())
 
 
-def _of_all(chosen: dict[Key, tuple[PeerSelection, ...]]) -> Iterator[PeerSelection]:
+def _all_selections(chosen: dict[Key, tuple[PeerSelection, ...]]) -> Iterator[PeerSelection]:
     return (selection for each in chosen.values() for selection in each)
 
 
-def _encoded(view: View, key: Key, selection: PeerSelection) -> bytes | None:
+def _encode_peer_set(view: View, key: Key, selection: PeerSelection) -> bytes | None:
     node = view.get(Node, "", key.namespace)
     networks = [parse_network(text) for text in node.spec.pod_ranges] if node is not None else []
     pods = [
@@ -190,7 +190,9 @@ def _encoded(view: View, key: Key, selection: PeerSelection) -> bytes | None:
         if is_peer(selection, pod, labels_of_namespace(view, pod.metadata.namespace))
     ]
     peers = tuple(
-        sorted(PolicyPeer(ips, peer_ports(selection, pod)) for pod in pods if (ips := _of(networks, pod_ips(pod))))
+        sorted(
+            PolicyPeer(ips, peer_ports(selection, pod)) for pod in pods if (ips := _ips_within(networks, pod_ips(pod)))
+        )
     )
     if not peers:
         return None
@@ -198,7 +200,7 @@ def _encoded(view: View, key: Key, selection: PeerSelection) -> bytes | None:
 
 
 def is_peer(selection: PeerSelection, pod: Pod, namespace_labels: dict[str, str]) -> bool:
-    """Return whether the pod is a peer now: it has an address of its own and has not finished."""
+    """Return whether the pod matches the selection, has its own IP address and has not finished."""
     if not pod_ips(pod) or pod.spec.host_network or pod.has_finished:
         return False
     if selection.namespaces is None:
@@ -211,8 +213,8 @@ def is_peer(selection: PeerSelection, pod: Pod, namespace_labels: dict[str, str]
     return selectors.from_object(selection.pods).matches(pod.metadata.labels)
 
 
-def _of(networks: list[_Network], ips: tuple[str, ...]) -> tuple[str, ...]:
-    """Return those ``ips`` that are addresses of ``networks``, spelled in one way."""
+def _ips_within(networks: list[_Network], ips: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the ``ips`` that are within ``networks``, in canonical form."""
     addresses = (_address(text) for text in ips)
     return tuple(str(ip) for ip in addresses if ip is not None and any(ip in network for network in networks))
 
@@ -248,8 +250,8 @@ def labels_of_namespace(view: View, namespace: str) -> dict[str, str]:
     return dict(stored.metadata.labels) if stored is not None else {}
 
 
-def _outline(pod: Pod) -> object:
-    """Return what selections depend on in a pod, but for its ports, which never change."""
+def _selection_inputs(pod: Pod) -> object:
+    """Return the pod fields that selections depend on, except its ports, which are immutable."""
     meta = pod.metadata
     finished = pod.has_finished
     return meta.uid, tuple(sorted(meta.labels.items())), pod.spec.node_name, pod_ips(pod), finished

@@ -1,10 +1,10 @@
-"""Serve the RPC method ``node.pod_certificate``, by which nodes ask signers for the certificates of their pods.
+"""The ``node.pod_certificate`` RPC method, through which nodes request certificates for their pods.
 
     node.pod_certificate   {namespace, name, uid, volume, source, stub}   -> {state, message, chain, refresh_seconds}
 
-A node names one projection of a pod that is bound to it, and its key. All else in the PodCertificateRequest comes from
-the stored pod, so a signer can believe it. The node repeats the call until the state is no longer Pending. A projection
-has one request at a time: that for a new key replaces the last.
+The node supplies a key and identifies one projection of a pod that is bound to it. Everything else in the
+PodCertificateRequest comes from the stored pod, so signers can trust it. The node repeats the call until the state is
+no longer Pending. A projection has one request at a time: a request for a new key replaces the previous one.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from orchestr8.store.view import View
 
 
 class PodCertificateParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.pod_certificate``. ``source`` is an index into the sources of the ``volume``."""
+    """Parameters of ``node.pod_certificate``. ``source`` is an index into the sources of ``volume``."""
 
     namespace: str
     name: str
@@ -51,7 +51,7 @@ class PodCertificateParams(msgspec.Struct, frozen=True):
 
 
 class PodCertificateService:
-    """Writes the requests of nodes, and tells them the signers' answers."""
+    """Handler that stores the nodes' certificate requests and returns the signers' responses."""
 
     def __init__(self, store: NodeStore, clock: Clock, names: NameGenerator) -> None:
         self._store = store
@@ -62,13 +62,13 @@ class PodCertificateService:
     async def _certificate(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         await self._store.read_barrier()
         view, now = self._store.view(), self._clock.now()
-        wanted = wanted_request(view, node_name(peer), msgspec.convert(params, PodCertificateParams))
-        stored = view.get(PodCertificateRequest, wanted.metadata.namespace, wanted.metadata.name)
-        if stored is None or stored.spec != wanted.spec:
-            requested_key(wanted.spec.stub_pkcs10_request)
+        desired = wanted_request(view, node_name(peer), msgspec.convert(params, PodCertificateParams))
+        stored = view.get(PodCertificateRequest, desired.metadata.namespace, desired.metadata.name)
+        if stored is None or stored.spec != desired.spec:
+            requested_key(desired.spec.stub_pkcs10_request)
             if stored is not None:
                 await self._write(TransactionStep((unchanged(stored),), (Delete(key_of(stored)),)))
-            stored = with_metadata(wanted, uid=self._names.uid(), creation_timestamp=to_seconds(now))
+            stored = with_metadata(desired, uid=self._names.uid(), creation_timestamp=to_seconds(now))
             await self._write(TransactionStep((unchanged(stored),), (put(stored),)))
         answer, status = find_condition(stored, *ANSWERS), stored.status
         return {
@@ -83,13 +83,13 @@ class PodCertificateService:
 
 
 def wanted_request(view: View, node: str, params: PodCertificateParams) -> PodCertificateRequest:
-    """Return the request for one projection. Raises Forbidden unless the pod is the node's own, and NotFound."""
+    """Build the request for one projection. Raises NotFound, or Forbidden if the pod is not bound to the node."""
     pod, own_node = view.get(Pod, params.namespace, params.name), view.get(Node, "", node)
     if pod is None or own_node is None or pod.metadata.uid != params.uid or pod.spec.node_name != node:
         raise Forbidden(f"no pod {params.namespace}/{params.name} with uid {params.uid} is bound to node {node}")
     projection = certificate_projections(pod).get((params.volume, params.source))
     if projection is None:
-        raise Forbidden(f"source {params.source} of volume {params.volume!r} asks for no certificate")
+        raise Forbidden(f"source {params.source} of volume {params.volume!r} does not request a certificate")
     account_name = pod.spec.service_account_name or "default"
     account = view.get(ServiceAccount, params.namespace, account_name)
     if account is None:

@@ -1,10 +1,10 @@
-"""Merge what a node reports about itself into its Node object. Pure.
+"""Merge a node's self-reported data into its Node object. Pure.
 
-The node owns its status, its well-known labels and the path of its volumes. Users own every other label, the taints,
-``unschedulable`` and the extended resources that they have added; the controllers own the pod range. Conditions are
-merged by type, so that one that the node does not send stays.
+The node owns its status, its well-known labels and its volumes path. Users own all other labels, the taints,
+``unschedulable`` and any extended resources that they added. Controllers own the pod CIDR. Conditions are merged by
+type, so conditions that the node does not send are preserved.
 
-Source: Kubernetes, "Nodes", and the NodeRestriction admission plugin for the labels a node may give itself.
+Source: Kubernetes, "Nodes", and the NodeRestriction admission plugin for the labels that a node may set on itself.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from orchestr8.errors import Cause, Invalid
 _OWN_LABELS = (HOSTNAME_LABEL, OS_LABEL, ARCHITECTURE_LABEL)
 _PATH_CHARS_MAX = 1_024
 _DEVICE_RESOURCES_MAX = 256
-# Labels by which users keep pods off a node must not be given by the node.
+# A node must not be able to set the labels that users rely on to keep pods off it.
 _RESERVED_DOMAINS = ("kubernetes.io", "k8s.io", "orchestr8.io")
 _ALLOWED_RESERVED = frozenset(
     {
@@ -46,10 +46,10 @@ _ALLOWED_RESERVED = frozenset(
 
 
 def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid: str) -> Node:
-    """Return the Node after a registration; equal to ``existing`` if nothing is new.
+    """Return the Node after a registration; equal to ``existing`` if nothing changed.
 
-    The first registration takes the labels and taints that the worker was started with, and ``uid``; later they are the
-    user's. Raises Invalid when amounts are no quantities.
+    The first registration sets ``uid`` and the labels and taints that the worker was started with. After that, the
+    labels and taints belong to the user. Raises Invalid if a resource amount is not a valid quantity.
     """
     name = sent.metadata.name or ""
     _check_amounts(sent.status)
@@ -72,16 +72,16 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
 
 
 def merged_report(existing: Node, status: NodeStatus, now: dt.datetime) -> Node:
-    """Return the Node after ``node.status``; equal to ``existing`` if nothing is new.
+    """Return the Node after ``node.status``; equal to ``existing`` if nothing changed.
 
-    Raises Invalid when amounts are no quantities.
+    Raises Invalid if a resource amount is not a valid quantity.
     """
     _check_amounts(status)
     return _with_report(existing, status, now)
 
 
 def _with_report(node: Node, status: NodeStatus, now: dt.datetime) -> Node:
-    """Return the Node with the reported status, and with the extended resources that others have given it."""
+    """Return the Node with the reported status, preserving extended resources that others added."""
     devices = device_resources(node).union(filter(quantity.is_extended, status.capacity))
     if devices:
         listed = ",".join(sorted(devices)[:_DEVICE_RESOURCES_MAX])
@@ -95,20 +95,20 @@ def _with_report(node: Node, status: NodeStatus, now: dt.datetime) -> Node:
 
 
 def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeStatus:
-    """Return the new status with the conditions of both; a transition time changes only with its condition's status.
+    """Return the new status with the conditions of both. A transition time only changes with its condition's status.
 
-    A worker that has just started knows nothing of its network yet. Its keys are in use all the same: without them the
-    other nodes would take its tunnels down.
+    A worker that has just started does not report its overlay yet, so the old one is kept. Its keys are still in use,
+    and without them the other nodes would tear down its tunnels.
     """
     conditions = {condition.type: condition for condition in old.conditions}
     for condition in new.conditions:
-        conditions[condition.type] = _transitioned(conditions.get(condition.type), condition, now)
+        conditions[condition.type] = _with_transition_time(conditions.get(condition.type), condition, now)
     overlay = new.overlay if new.overlay is not None else old.overlay
     return msgspec.structs.replace(new, conditions=tuple(conditions.values()), overlay=overlay)
 
 
-def _transitioned(old: NodeCondition | None, new: NodeCondition, now: dt.datetime) -> NodeCondition:
-    # lastHeartbeatTime would make every report a write: heartbeats are kept in memory instead.
+def _with_transition_time(old: NodeCondition | None, new: NodeCondition, now: dt.datetime) -> NodeCondition:
+    # Storing lastHeartbeatTime would turn every report into a write, so heartbeats are kept in memory instead.
     changed_at = transition_time(old, new.status, to_seconds(now))
     return msgspec.structs.replace(new, last_transition_time=changed_at, last_heartbeat_time=None)
 
@@ -119,18 +119,19 @@ def _own_labels(name: str, sent: Node) -> dict[str, str]:
     system = info.operating_system if info is not None and info.operating_system else "linux"
     values = (hostname, system, info.architecture if info is not None else "")
     own = {key: value for key, value in zip(_OWN_LABELS, values, strict=True) if value}
-    return own | {f"beta.{key}": own[key] for key in _OWN_LABELS[1:] if key in own}  # charts still select by these
+    # some charts still select on the beta labels
+    return own | {f"beta.{key}": own[key] for key in _OWN_LABELS[1:] if key in own}
 
 
 def _own_annotations(sent: Node) -> dict[str, str]:
-    """Return the annotation with the path of the node's volumes, if that is an absolute path without ".."."""
+    """Return the node's volumes path annotation, provided that it is an absolute path without ".."."""
     path = sent.metadata.annotations.get(VOLUMES_PATH, "")
-    plain = path.startswith("/") and ".." not in path.split("/") and len(path) <= _PATH_CHARS_MAX
-    return {VOLUMES_PATH: path} if plain else {}
+    is_safe = path.startswith("/") and ".." not in path.split("/") and len(path) <= _PATH_CHARS_MAX
+    return {VOLUMES_PATH: path} if is_safe else {}
 
 
 def may_set_label(key: str) -> bool:
-    """Return whether a node may give itself this label."""
+    """Return whether a node may set this label on itself."""
     domain = key.rpartition("/")[0]
     reserved = any(domain == each or domain.endswith(f".{each}") for each in _RESERVED_DOMAINS)
     return key in _ALLOWED_RESERVED or not reserved
@@ -144,4 +145,4 @@ def _check_amounts(status: NodeStatus) -> None:
         if not quantity.is_valid(text)
     )
     if causes:
-        raise Invalid("the node reports amounts that are no quantities", causes)
+        raise Invalid("the node reported resource amounts that are not valid quantities", causes)

@@ -1,11 +1,11 @@
-"""Check what a node reports about its pods, volumes and events, and turn it into writes. Pure.
+"""Validate a node's reports about its pods, volumes and events, and turn them into writes. Pure.
 
-A node may report only on pods that are bound to it, by uid: a report about a pod that was replaced under the same name
-is about something that is gone. A finished pod never runs again, so a late report cannot bring it back. A refusal is an
-answer, not an error: one bad report does not hold up the rest of the batch. A mirror pod goes by its static pod's uid.
+A node may only report on pods that are bound to it. Pods are matched by uid, so a report about a pod that was replaced
+under the same name is rejected; a mirror pod is matched by its static pod's uid. A late report cannot restart a
+finished pod. Rejections are returned rather than raised, so one bad report does not block the rest of the batch.
 
-A node removes a volume's folder when the volume is deleted and no claim has it, or when the volume was moved to another
-node. It hears of no other volume that its pods do not use, and reports only on folders of its own.
+A node removes a volume's directory when the volume is deleted and unclaimed, or has moved to another node. Apart from
+those, it only sees the volumes that its pods use, and it may only report on its own directories.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ from orchestr8.master.volume_matching import node_holding
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
 
-# A pod's conditions that its node decides. All others are other writers', and what the node repeats of them may be old.
-_NODES_CONDITIONS = (
+# Pod conditions owned by the node. Other writers own the rest, and the node's copy of those may be stale.
+_NODE_OWNED_CONDITIONS = (
     "PodReadyToStartContainers",
     "Initialized",
     "ContainersReady",
@@ -45,9 +45,9 @@ _EVENTS_PER_CALL = 200
 
 
 class PodReport(msgspec.Struct, frozen=True):
-    """Reports the status of one pod.
+    """Status report for one pod.
 
-    ``status``: JSON of PodStatus. ``deleted``: the pod has ended because it was deleted.
+    ``status`` is a JSON-encoded PodStatus. ``deleted`` means that the pod terminated because it was deleted.
     """
 
     namespace: str
@@ -58,7 +58,7 @@ class PodReport(msgspec.Struct, frozen=True):
 
 
 class FinishedPod(msgspec.Struct, frozen=True):
-    """Reports that every container of this deleted pod is gone."""
+    """Report that all containers of a deleted pod have been removed."""
 
     namespace: str
     name: str
@@ -66,7 +66,7 @@ class FinishedPod(msgspec.Struct, frozen=True):
 
 
 class StatusParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.status``. ``node_status``: JSON of NodeStatus."""
+    """Parameters of ``node.status``. ``node_status`` is a JSON-encoded NodeStatus."""
 
     node_status: bytes | None = None
     pods: Annotated[tuple[PodReport, ...], msgspec.Meta(max_length=limits.STATUS_BATCH_PODS)] = ()
@@ -74,9 +74,10 @@ class StatusParams(msgspec.Struct, frozen=True):
 
 
 class RefusedReport(msgspec.Struct, frozen=True):
-    """Says why one report was refused.
+    """The reason why a report was rejected.
 
-    ``code``: of errors.py. On NotFound and Conflict the node forgets the report; anything else is a mistake in it.
+    ``code`` is an error code from errors.py. On NotFound or Conflict the node discards the report; any other code means
+    that the report was invalid.
     """
 
     uid: str
@@ -85,25 +86,25 @@ class RefusedReport(msgspec.Struct, frozen=True):
 
 
 class StatusStep(TransactionStep, frozen=True):
-    """Writes ``status`` to ``pod``."""
+    """Step that writes ``status`` to ``pod``."""
 
     pod: Key
     status: PodStatus
 
 
 def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | RefusedReport | None:
-    """Return the write for one report, its refusal, or None when it says nothing new."""
+    """Return the write for one report, a rejection, or None if nothing changed."""
     key = Key("Pod", report.namespace, report.name)
     try:
         pod = _own_pod(view, node, key, report.uid)
-        status = _decoded(report.status)
+        status = _decode_status(report.status)
         if pod.has_finished and not status.has_finished:
-            raise Conflict(f"pod {key.namespace}/{key.name} is {pod.status.phase} and stays so")
-        if report.deleted and pod.metadata.deletion_timestamp is None:  # a backup was restored meanwhile
-            raise Conflict(f"pod {key.namespace}/{key.name} is not being deleted any more: it starts again")
+            raise Conflict(f"pod {key.namespace}/{key.name} is already {pod.status.phase}, which is final")
+        if report.deleted and pod.metadata.deletion_timestamp is None:  # a backup was restored in the meantime
+            raise Conflict(f"pod {key.namespace}/{key.name} is no longer being deleted and will be restarted")
     except Orchestr8Error as error:
         return RefusedReport(report.uid, error.code, error.message)
-    new = msgspec.structs.replace(pod, status=_merged(pod.status, status))
+    new = msgspec.structs.replace(pod, status=_merge_status(pod.status, status))
     if new.status == pod.status:
         return None
     return StatusStep((unchanged(pod),), (put(new),), key, new.status)
@@ -112,18 +113,19 @@ def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | Re
 def finished_pod_step(
     view: View, node: str, report: FinishedPod, now: dt.datetime
 ) -> TransactionStep | RefusedReport | None:
-    """Return the step that removes a pod that was being deleted, a refusal, or None when it is gone already."""
+    """Return the step that removes a terminating pod, a rejection, or None if the pod is already removed."""
     key = Key("Pod", report.namespace, report.name)
     try:
         pod = _own_pod(view, node, key, report.uid)
         if pod.metadata.deletion_timestamp is None:
-            raise Conflict(f"pod {key.namespace}/{key.name} is not being deleted: it should run")
+            raise Conflict(f"pod {key.namespace}/{key.name} is not being deleted: it should be running")
     except NotFound:
         return None
     except Orchestr8Error as error:
         return RefusedReport(report.uid, error.code, error.message)
     outcome = deletion.delete(pod, DeleteOptions(grace_period_seconds=0), now)
-    if isinstance(outcome, deletion.MarkedForDeletion):  # finalizers hold the object; nothing of it runs any more
+    # its containers have stopped, but finalizers block the deletion
+    if isinstance(outcome, deletion.MarkedForDeletion):
         return TransactionStep((unchanged(pod),), (put(outcome.obj),)) if outcome.obj != pod else None
     return TransactionStep((unchanged(pod),), (Delete(key),))
 
@@ -131,25 +133,24 @@ def finished_pod_step(
 def _own_pod(view: View, node: str, key: Key, uid: str) -> Pod:
     pod = view.get(Pod, key.namespace, key.name)
     if pod is None or uid != (mirrored_uid(pod) or pod.metadata.uid):
-        raise NotFound(f"pod {key.namespace}/{key.name} with uid {uid} is gone")
+        raise NotFound(f"pod {key.namespace}/{key.name} with uid {uid} no longer exists")
     if pod.spec.node_name != node:
         raise Forbidden(f"pod {key.namespace}/{key.name} is not bound to node {node}")
     return pod
 
 
-def _decoded(data: bytes) -> PodStatus:
+def _decode_status(data: bytes) -> PodStatus:
     try:
         return msgspec.json.decode(data, type=PodStatus)
     except (msgspec.MsgspecError, RecursionError, ValueError) as error:
-        raise Invalid(f"status is no PodStatus: {error}") from error
+        raise Invalid(f"status is not a valid PodStatus: {error}") from error
 
 
-def _merged(old: PodStatus, new: PodStatus) -> PodStatus:
-    """Return the node's status with the conditions and claims that others own, and with what the node leaves out
-    because it never changes."""
-    others_conditions = {c.type: c for c in old.conditions if c.type not in _NODES_CONDITIONS}
-    # A pod that was made with its node was never scheduled; one that its node evicts says so itself.
-    node_conditions = {"PodScheduled", "DisruptionTarget", *_NODES_CONDITIONS} - others_conditions.keys()
+def _merge_status(old: PodStatus, new: PodStatus) -> PodStatus:
+    """Return the node's status, plus the conditions and claims that others own and any omitted immutable fields."""
+    others_conditions = {c.type: c for c in old.conditions if c.type not in _NODE_OWNED_CONDITIONS}
+    # The node also sets PodScheduled for a pod created with nodeName, and DisruptionTarget for a pod that it evicts.
+    node_conditions = {"PodScheduled", "DisruptionTarget", *_NODE_OWNED_CONDITIONS} - others_conditions.keys()
     conditions = (*others_conditions.values(), *(c for c in new.conditions if c.type in node_conditions))
     return msgspec.structs.replace(
         new,
@@ -160,16 +161,16 @@ def _merged(old: PodStatus, new: PodStatus) -> PodStatus:
 
 
 class EventsParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.events``."""
+    """Parameters of ``node.events``."""
 
     events: Annotated[tuple[EventReport, ...], msgspec.Meta(max_length=_EVENTS_PER_CALL)] = ()
 
 
 def check_own(view: View, node: str, regarding: EventSubject) -> bool:
-    """Return whether the object of an event still exists. Raises Forbidden when it is not the node's own."""
+    """Return whether an event's object still exists. Raises Forbidden if it does not belong to the node."""
     if regarding.kind == "Node" and regarding.name == node:
         return view.get(Node, "", node) is not None
-    if regarding.kind == "PersistentVolume":  # a folder that the node cannot remove
+    if regarding.kind == "PersistentVolume":  # the node failed to remove the volume's directory
         volume = view.get(PersistentVolume, "", regarding.name)
         return volume is not None and volume.metadata.uid == regarding.uid and must_remove_folder(view, volume, node)
     if regarding.kind != "Pod":
@@ -183,9 +184,10 @@ def check_own(view: View, node: str, regarding: EventSubject) -> bool:
 
 
 class VolumeFolderReport(msgspec.Struct, frozen=True):
-    """Reports on one folder.
+    """Report on one volume directory.
 
-    ``what``: made (the folder exists), removed (it is gone), left (what a move left behind is gone).
+    ``what`` is "made" (the directory exists), "removed" (it was deleted) or "left" (the copy left behind by a move was
+    deleted).
     """
 
     name: str
@@ -194,17 +196,17 @@ class VolumeFolderReport(msgspec.Struct, frozen=True):
 
 
 class VolumeFolderReportsParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.volumes``."""
+    """Parameters of ``node.volumes``."""
 
     words: list[VolumeFolderReport]
 
 
 def must_remove_folder(view: View, volume: PersistentVolume, node: str) -> bool:
-    return volume.metadata.annotations.get(LEFT_ON) == node or _is_doomed(view, volume, node)
+    return volume.metadata.annotations.get(LEFT_ON) == node or _must_delete_data(view, volume, node)
 
 
 def volume_report_step(view: View, node: str, report: VolumeFolderReport) -> TransactionStep | None:
-    """Return the write for one report, or None when nothing waits for it any more."""
+    """Return the write for one report, or None if the report is obsolete."""
     volume = view.get(PersistentVolume, "", report.name)
     if volume is None or volume.metadata.uid != report.uid:
         return None
@@ -212,9 +214,9 @@ def volume_report_step(view: View, node: str, report: VolumeFolderReport) -> Tra
     if report.what == "left" and meta.annotations.get(LEFT_ON) == node:
         annotations = {key: value for key, value in meta.annotations.items() if key != LEFT_ON}
         changed = with_metadata(volume, annotations=annotations)
-    elif report.what == "removed" and _is_doomed(view, volume, node):
+    elif report.what == "removed" and _must_delete_data(view, volume, node):
         changed = without_finalizer(volume, NODE_FINALIZER)
-    elif report.what == "made" and MADE not in meta.annotations and _holds(view, volume, node):
+    elif report.what == "made" and MADE not in meta.annotations and _is_on_node(view, volume, node):
         changed = with_metadata(volume, annotations={**meta.annotations, MADE: "yes"})
     else:
         return None
@@ -222,16 +224,19 @@ def volume_report_step(view: View, node: str, report: VolumeFolderReport) -> Tra
     return TransactionStep((unchanged(volume),), (write,))
 
 
-def _is_doomed(view: View, volume: PersistentVolume, node: str) -> bool:
-    """Return whether the volume is deleted, released by everybody but the node, and to take its data along."""
+def _must_delete_data(view: View, volume: PersistentVolume, node: str) -> bool:
+    """Return whether the node must delete the volume's data.
+
+    It must if the volume is being deleted, only the node's finalizer remains, and the reclaim policy is not Retain.
+    """
     meta = volume.metadata
     if meta.deletion_timestamp is None or not storage.is_ours(volume):
         return False
     if meta.finalizers != (NODE_FINALIZER,) or volume.spec.persistent_volume_reclaim_policy == "Retain":
         return False
-    return _holds(view, volume, node)
+    return _is_on_node(view, volume, node)
 
 
-def _holds(view: View, volume: PersistentVolume, node: str) -> bool:
+def _is_on_node(view: View, volume: PersistentVolume, node: str) -> bool:
     holding_node = view.get(Node, "", node)
     return holding_node is not None and node_holding(volume, (holding_node,)) is not None

@@ -1,8 +1,8 @@
-"""Serve the connections of workers: what a worker may ask of a master, and what runs for it.
+"""RPC methods that a master serves to workers, and the background tasks that support them.
 
-This file is thin: the decisions are in registration.py, reports.py and assignments.py. Any master serves any worker.
-Every write is decided on the current view and carries the revisions it was decided on; when they no longer hold it is
-decided again. A node speaks only for itself: its name comes from its certificate.
+This module is a thin layer; the logic is in registration.py, reports.py and assignments.py. Any master can serve any
+worker. Each write is computed from the current view, with the revisions that it read as preconditions, and is
+recomputed on a conflict. A node can only act as itself, because its name comes from its certificate.
 """
 
 from __future__ import annotations
@@ -46,20 +46,20 @@ from orchestr8.store.view import View
 
 _ATTEMPTS = 5
 _BATCH_ATTEMPTS = 2
-_ALONE = "this master has no contact to most of the others: connect to another one"
+_NO_MAJORITY = "this master cannot reach a majority of masters: connect to another one"
 
 StepDecider = Callable[[View], TransactionStep | RefusedReport | None]
-_OVERTAKEN = (Conflict, NotFound, AlreadyExists)
+_CONFLICTS = (Conflict, NotFound, AlreadyExists)
 
 
 class RegisterParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.register``. ``node``: JSON of a Node."""
+    """Parameters of ``node.register``. ``node`` is a JSON-encoded Node."""
 
     node: bytes
 
 
 class HeartbeatParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.heartbeat``. ``expect_restart``: the worker is about to be restarted."""
+    """Parameters of ``node.heartbeat``. ``leaving`` means that the worker is about to restart."""
 
     boot_id: str
     sequence: int
@@ -67,17 +67,17 @@ class HeartbeatParams(msgspec.Struct, frozen=True):
 
 
 class LeaveParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.leave``. ``machine_id``: as the node reports it in its status."""
+    """Parameters of ``node.leave``. ``machine_id`` is the value that the node reports in its status."""
 
     machine_id: str
 
 
 class NodeService:
-    """Serves workers on one master. Make it inside trio.
+    """The worker-facing service of one master. Must be created inside trio.
 
-    ``service`` and ``on_connection`` are for ``rpc.server.serve``; node_lifecycle reads ``heartbeats``; ``workers``
-    opens streams to workers for logs and exec. ``dial(address)`` opens a connection to another master. ``members``:
-    name to address of all masters, ``me`` included. ``service_cidr`` is sent to the workers.
+    Pass ``service`` and ``on_connection`` to ``rpc.server.serve``. node_lifecycle reads ``heartbeats``, and ``workers``
+    opens streams to workers for logs and exec. ``dial(address)`` connects to another master. ``members`` maps the name
+    of every master, including ``me``, to its address. ``service_cidr`` is sent to the workers.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class NodeService:
                 "node.leave": self._leave,
                 "node.heartbeat": self._heartbeat,
                 "node.status": self._status,
-                "node.usage": self._take_usage,
+                "node.usage": self._record_usage,
                 "node.events": self._events,
                 "node.volumes": self._volumes,
             },
@@ -117,41 +117,42 @@ class NodeService:
         )
         self.service.include(self.workers.service())
         self.service.include(LoadedImageService(store, self.workers, names, chance).service())
-        self.service.include(RpcService({"master.usage": self._tell_usage}, roles=(MASTERS,)))
+        self.service.include(RpcService({"master.usage": self._report_usage}, roles=(MASTERS,)))
 
     def set_members(self, members: Mapping[str, str], voters: Iterable[str]) -> None:
-        """Set the masters after one has come, gone or moved; workers hear of it with their next heartbeat."""
+        """Update the masters after a membership change. Workers receive the new list with their next heartbeat."""
         self._members = dict(members)
         self.heartbeats.set_members(members, voters)
         self.workers.set_members(self._members)
 
     async def usage(self) -> dict[str, NodeUsage]:
-        """Return what each node uses, whichever master it is connected to; masters that do not answer are left out."""
+        """Return the usage of every node, collected from all masters that respond."""
         answers = await self.workers.ask_masters("master.usage")
         reported = [msgspec.convert(answer, dict[str, NodeUsage]) for answer in answers]
         return newest_usage([self._usages.current(trio.current_time()), *reported])
 
     async def run(self) -> None:
-        """Follow the store and keep the links to the other masters; never returns."""
+        """Watch the store and maintain the connections to the other masters. Never returns."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._feeds.run)
             nursery.start_soon(self.workers.run)
 
-    # -- what a worker asks ---------------------------------------------------------------------------
+    # -- worker requests ------------------------------------------------------------------------------
 
     async def _register(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         name = node_name(peer)
         sent: Node = codec.decode("Node", msgspec.convert(params, RegisterParams).node)
         if sent.metadata.name != name:
-            raise Forbidden(f"the certificate is node {name}'s; it cannot register node {sent.metadata.name}")
+            raise Forbidden(f"the certificate belongs to node {name} and cannot register node {sent.metadata.name}")
         now, uid = self._clock.now(), self._names.uid()
 
         def step(view: View) -> TransactionStep | None:
             return _node_step(view.get(Node, "", name), sent, now, uid)
 
         if step(self._store.view()) is not None and not self.heartbeats.reaches_majority(trio.current_time()):
-            # Else the worker waits here for a leader until it counts as silent, while others could serve it.
-            raise Unavailable(_ALONE)
+            # Otherwise the worker would wait here for a leader until its lease expired, although another master could
+            # serve it.
+            raise Unavailable(_NO_MAJORITY)
         await self._write(step)
         self.workers.use_registered(name, peer)
         self.heartbeats.record_heartbeat(name, trio.current_time())
@@ -164,7 +165,7 @@ class NodeService:
         }
 
     async def _leave(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        """Remove the node of a worker that was uninstalled, unless a new machine has its name by now."""
+        """Remove the node of an uninstalled worker, unless another machine has since taken its name."""
         name, now = node_name(peer), self._clock.now()
         machine_id = msgspec.convert(params, LeaveParams).machine_id
         await self._write(lambda view: _leaving_step(view.get(Node, "", name), machine_id, now))
@@ -176,17 +177,17 @@ class NodeService:
         self._check_registered(name)
         now = trio.current_time()
         if not self.heartbeats.may_reach_majority(now):
-            raise Unavailable(_ALONE)
+            raise Unavailable(_NO_MAJORITY)
         self.heartbeats.record_heartbeat(name, now)
         if heartbeat.leaving:
             self.heartbeats.expect_restart(name, now)
         return {"masters": list(self._members.values()), "apart": True}
 
-    async def _take_usage(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _record_usage(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         self._usages.add(node_name(peer), msgspec.convert(params, NodeUsage), trio.current_time())
         return {}
 
-    async def _tell_usage(self, peer: RpcPeer, params: Any) -> Any:
+    async def _report_usage(self, peer: RpcPeer, params: Any) -> Any:
         self.workers.check_master(peer)
         return msgspec.to_builtins(self._usages.current(trio.current_time()))
 
@@ -195,18 +196,18 @@ class NodeService:
         report = msgspec.convert(params, reports.StatusParams)
         self._check_registered(name)
         now = self._clock.now()
-        decides: list[tuple[str, StepDecider]] = [
+        deciders: list[tuple[str, StepDecider]] = [
             (each.uid, functools.partial(self._pod_step, node=name, report=each)) for each in report.pods
         ]
-        decides += [
+        deciders += [
             (each.uid, functools.partial(reports.finished_pod_step, node=name, report=each, now=now))
             for each in report.finished
         ]
-        refused = await self._write_all(decides)
+        rejected = await self._write_all(deciders)
         if report.node_status is not None:
-            status = _decoded_status(report.node_status)
+            status = _decode_status(report.node_status)
             await self._write(lambda view: _status_step(view.get(Node, "", name), status, now))
-        return {"refused": [{"uid": r.uid, "code": r.code, "message": r.message} for r in refused]}
+        return {"refused": [{"uid": r.uid, "code": r.code, "message": r.message} for r in rejected]}
 
     async def _events(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         name = node_name(peer)
@@ -229,48 +230,48 @@ class NodeService:
         return {}
 
     async def _assignments(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        # A master that has lost the others would send what was right long ago, and the worker would stop pods for it.
+        # A partitioned master would send stale state, which could make the worker stop pods.
         await self._store.read_barrier()
         await self._feeds.serve(node_name(peer), stream)
 
     # -- writing --------------------------------------------------------------------------------------
 
-    async def _write_all(self, decides: Sequence[tuple[str, StepDecider]]) -> list[RefusedReport]:
-        """Write what is decided per uid: together if possible, one by one where that is overtaken."""
-        refused: list[RefusedReport] = []
-        left = list(decides)
+    async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[RefusedReport]:
+        """Write the step for each uid, in batches if possible and one at a time after conflicts."""
+        rejected: list[RefusedReport] = []
+        remaining = list(deciders)
         for _ in range(_BATCH_ATTEMPTS):
             view = self._store.view()
             steps: list[tuple[tuple[str, StepDecider], TransactionStep]] = []
-            for each in left:
+            for each in remaining:
                 decided = each[1](view)
                 if isinstance(decided, RefusedReport):
-                    refused.append(decided)
+                    rejected.append(decided)
                 elif decided is not None:
                     steps.append((each, decided))
-            left = []
+            remaining = []
             for batch in step_batches(steps):
                 try:
                     await self._store.propose(transaction(self._names.uid(), [step for _, step in batch]))
-                except _OVERTAKEN:
-                    left += [each for each, _ in batch]
-            if not left:
-                return refused
-        for uid, decide in left:
+                except _CONFLICTS:
+                    remaining += [each for each, _ in batch]
+            if not remaining:
+                return rejected
+        for uid, decide in remaining:
             try:
                 answer = await self._write(decide)
-            except _OVERTAKEN as error:
+            except _CONFLICTS as error:
                 answer = RefusedReport(uid, error.code, error.message)
             if answer is not None:
-                refused.append(answer)
-        return refused
+                rejected.append(answer)
+        return rejected
 
     async def _write(self, decide: StepDecider) -> RefusedReport | None:
-        """Decide on the current view, again when overtaken. Raises Conflict when it always is."""
+        """Compute a step from the current view and write it, retrying on conflicts. Raises Conflict if all fail."""
         for _ in range(_ATTEMPTS - 1):
             try:
                 return await self._write_once(decide)
-            except _OVERTAKEN:
+            except _CONFLICTS:
                 continue
         return await self._write_once(decide)
 
@@ -308,7 +309,7 @@ def _leaving_step(existing: Node | None, machine_id: str, now: dt.datetime) -> T
     if existing is None or existing.status.node_info is None or existing.status.node_info.machine_id != machine_id:
         return None
     outcome = deletion.delete(existing, DeleteOptions(), now)
-    if isinstance(outcome, deletion.MarkedForDeletion):  # by a finalizer of somebody else
+    if isinstance(outcome, deletion.MarkedForDeletion):  # a finalizer blocks the deletion
         return _put_node(existing, outcome.obj)
     return TransactionStep((unchanged(existing),), (Delete(key_of(existing)),))
 
@@ -320,8 +321,8 @@ def _put_node(existing: Node | None, changed: Node) -> TransactionStep | None:
     return TransactionStep((compare,), (put(changed),))
 
 
-def _decoded_status(data: bytes) -> NodeStatus:
+def _decode_status(data: bytes) -> NodeStatus:
     try:
         return msgspec.json.decode(data, type=NodeStatus)
     except (msgspec.MsgspecError, RecursionError, ValueError) as error:
-        raise Invalid(f"node_status is no NodeStatus: {error}") from error
+        raise Invalid(f"node_status is not a valid NodeStatus: {error}") from error

@@ -1,8 +1,9 @@
-"""Track where each worker is connected, and open streams to it from any master.
+"""Track which master each worker is connected to, and open streams to a worker from any master.
 
-A worker opens one connection to one master. Masters hold one link to each other. Over it each tells the others, once a
-period and at once when a worker comes or goes, which workers it hears; over it a stream for a worker that is connected
-elsewhere is relayed. There is one hop: the relaying end only looks among its own workers.
+A worker connects to one master, and every master keeps a link to each of the others. Masters use these links to report
+their connected workers, once per period and immediately when a worker connects or disconnects, and to relay streams to
+workers that are connected elsewhere. A stream is relayed at most once: the relaying master only considers its own
+workers.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ _WORKER_STREAMS = (
     "pki.trust",
 )
 _REDIAL_SECONDS_MAX = 5.0
-_ASK_SECONDS = 2.0
+_CALL_TIMEOUT_SECONDS = 2.0
 _REPORT_TIMEOUT_SECONDS = limits.NODE_LEASE_SECONDS / 2
 
 _log = structlog.get_logger("orchestr8.nodes")
@@ -56,10 +57,10 @@ Dial = Callable[[str], AbstractAsyncContextManager[PeerConnection]]
 
 
 class ReportParams(msgspec.Struct, frozen=True):
-    """Holds the params and the result of ``master.nodes``: the age in seconds of each worker's last heartbeat.
+    """Parameters and result of ``master.nodes``: the age in seconds of each worker's last heartbeat.
 
-    A master's process numbers its reports and names itself by a random ``instance``: of two reports that overtake each
-    other on the way the later one counts.
+    Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
+    can be discarded.
     """
 
     master: str
@@ -69,7 +70,7 @@ class ReportParams(msgspec.Struct, frozen=True):
 
 
 class RelayParams(msgspec.Struct, frozen=True):
-    """Holds the params of ``master.worker_stream``: the stream to open to a worker of that master."""
+    """Parameters of ``master.worker_stream``: the stream to open to one of that master's workers."""
 
     node: str
     method: str
@@ -77,16 +78,17 @@ class RelayParams(msgspec.Struct, frozen=True):
 
 
 def node_name(peer: RpcPeer) -> str:
-    """Return the node that a certificate speaks for. Raises Forbidden."""
+    """Return the node name in the peer's certificate. Raises Forbidden if there is none."""
     if NODES not in peer.roles or not peer.name.startswith(NODE):
-        raise Forbidden(f"{peer.name or 'a peer without a certificate'} is no node: its certificate names none")
+        raise Forbidden(f"{peer.name or 'a peer without a certificate'} is not a node: a node certificate is required")
     return peer.name.removeprefix(NODE)
 
 
 class WorkerSessions:
-    """Holds the connections of workers and the links to other masters.
+    """Connections from workers and links to the other masters.
 
-    ``dial(address)`` opens a connection to another master. ``members``: name to address, this one included.
+    ``dial(address)`` connects to another master. ``members`` maps the name of every master, including this one, to its
+    address.
     """
 
     def __init__(
@@ -97,21 +99,21 @@ class WorkerSessions:
         self._members_changed = trio.Event()
         self._dial = dial
         self._heartbeats = heartbeats
-        self._chance = chance
-        self._workers: dict[str, PeerConnection] = {}  # the one that streams take
-        self._registered: set[str] = set()  # nodes that have registered over it
-        self._connections: set[PeerConnection] = set()  # all of workers
+        self._rng = chance
+        self._workers: dict[str, PeerConnection] = {}  # each worker's connection that is used for streams
+        self._registered: set[str] = set()  # nodes that have registered over that connection
+        self._connections: set[PeerConnection] = set()  # all worker connections
         self._links: dict[str, PeerConnection] = {}
         self._changed = trio.Event()
         self._instance = chance.getrandbits(53)
-        self._reports_made = 0
-        self._newest: dict[str, tuple[int, int]] = {}  # of each other master: instance and number of its last report
+        self._report_count = 0
+        self._newest: dict[str, tuple[int, int]] = {}  # instance and number of each other master's last report
 
     @asynccontextmanager
     async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[MessageStream]:
-        """Open a stream to ``node`` for the length of the block, whichever master it is connected to.
+        """Open a stream to ``node`` for the duration of the block, through whichever master it is connected to.
 
-        Raises Unavailable when no master hears the node, and what the worker's handler raises.
+        Raises Unavailable if the node is not connected to any master. Errors from the worker's handler propagate.
         """
         worker = self._workers.get(node)
         if worker is not None:
@@ -121,42 +123,43 @@ class WorkerSessions:
         master = self._heartbeats.master_of(node, trio.current_time())
         link = self._links.get(master) if master is not None else None
         if link is None:
-            raise Unavailable(f"node {node} is not connected to any master: see orchestr8 get nodes, then try again")
+            raise Unavailable(
+                f"node {node} is not connected to any master: check `orchestr8 get nodes`, then try again"
+            )
         async with link.stream("master.worker_stream", {"node": node, "method": method, "params": params}) as stream:
             yield stream
 
     @asynccontextmanager
     async def open_master_stream(self, name: str, method: str, params: dict[str, Any]) -> AsyncIterator[MessageStream]:
-        """Open a stream to another master for the length of the block. Raises Unavailable without a link to it."""
+        """Open a stream to another master for the duration of the block. Raises Unavailable if it is not connected."""
         link = self._links.get(name)
         if link is None:
-            raise Unavailable(f"master {self._me} has no link to master {name}")
+            raise Unavailable(f"master {self._me} is not connected to master {name}")
         async with link.stream(method, params) as stream:
             yield stream
 
     async def ask_masters(self, method: str, params: Any = None) -> list[Any]:
-        """Return what the other masters answer to ``method``; those that are too slow or do not know it are left
-        out."""
+        """Call ``method`` on the other masters and return their responses, skipping those that time out or fail."""
         answers: list[Any] = []
 
-        async def ask(link: PeerConnection) -> None:
+        async def call_master(link: PeerConnection) -> None:
             try:
                 answers.append(await link.call(method, params))
             except Orchestr8Error:
-                return  # it is on its way out, or of an older version
+                return  # the master is shutting down or runs an older version
 
-        with trio.move_on_after(_ASK_SECONDS):
+        with trio.move_on_after(_CALL_TIMEOUT_SECONDS):
             async with trio.open_nursery() as nursery:
                 for link in list(self._links.values()):
-                    nursery.start_soon(ask, link)
+                    nursery.start_soon(call_master, link)
         return answers
 
     async def on_connection(self, connection: PeerConnection) -> None:
-        """Remember an accepted connection while it lives, if it is a worker's. Runs beside every connection."""
+        """Track an accepted connection until it closes, if it is from a worker. Called for every connection."""
         try:
             node = node_name(connection.peer)
         except Forbidden:
-            return  # another master, or a host that has come to join
+            return  # another master, or a host that is joining
         self._connections.add(connection)
         if node not in self._registered:
             self._use(node, connection)
@@ -164,7 +167,7 @@ class WorkerSessions:
             await connection.wait_closed()
         finally:
             self._connections.discard(connection)
-            if self._workers.get(node) is connection:  # else it has opened a newer one already
+            if self._workers.get(node) is connection:  # otherwise the worker has already reconnected
                 del self._workers[node]
                 self._registered.discard(node)
                 self._heartbeats.disconnected(node)
@@ -172,9 +175,9 @@ class WorkerSessions:
                 _log.info("worker disconnected", node=node)
 
     def use_registered(self, node: str, peer: RpcPeer) -> None:
-        """Use the connection over which the node has registered for streams from now on.
+        """Use the connection over which the node registered for future streams.
 
-        A worker has others at times: to renew its certificate, or for heartbeats.
+        A worker sometimes has additional connections, for certificate renewal or for heartbeats.
         """
         for connection in self._connections:
             if connection.peer is peer:
@@ -190,10 +193,12 @@ class WorkerSessions:
 
     def service(self) -> RpcService:
         """Return the service that other masters may call."""
-        return RpcService({"master.nodes": self._take_report}, {"master.worker_stream": self._relay}, roles=(MASTERS,))
+        return RpcService(
+            {"master.nodes": self._handle_report}, {"master.worker_stream": self._relay}, roles=(MASTERS,)
+        )
 
     async def run(self) -> None:
-        """Keep the links to the other masters and report to them; never returns."""
+        """Maintain the links to the other masters and send them reports. Never returns."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._tick)
             linked: dict[tuple[str, str], trio.CancelScope] = {}
@@ -204,11 +209,11 @@ class WorkerSessions:
                     linked.pop(removed).cancel()
                 for item in sorted(members - linked.keys()):
                     linked[item] = trio.CancelScope()
-                    nursery.start_soon(self._keep_link, *item, linked[item])
+                    nursery.start_soon(self._maintain_link, *item, linked[item])
                 await self._members_changed.wait()
 
     def set_members(self, members: dict[str, str]) -> None:
-        """Set the masters after one has come, gone or moved."""
+        """Update the masters after a membership change."""
         self._members = members
         self._members_changed.set()
 
@@ -219,13 +224,12 @@ class WorkerSessions:
             self._heartbeats.tick(trio.current_time())
             await trio.sleep_until(next_tick(limits.HEARTBEAT_SECONDS))
 
-    async def _keep_link(self, name: str, address: str, scope: trio.CancelScope) -> None:
-        """Keep the link while the master is a member at this address. Trouble with one master is expected and
-        retried here."""
+    async def _maintain_link(self, name: str, address: str, scope: trio.CancelScope) -> None:
+        """Maintain the link while the master is a member at this address. Failures are expected and retried."""
         with scope:
-            await self._link_for_ever(name, address)
+            await self._reconnect_forever(name, address)
 
-    async def _link_for_ever(self, name: str, address: str) -> None:
+    async def _reconnect_forever(self, name: str, address: str) -> None:
         failures = 0
         while True:
             try:
@@ -236,33 +240,33 @@ class WorkerSessions:
                     try:
                         await self._report(name, link)
                     finally:
-                        if self._links.get(name) is link:  # else it has moved, and there is a newer one
+                        if self._links.get(name) is link:  # otherwise the master has moved and a newer link exists
                             del self._links[name]
             except Orchestr8Error as error:
                 if not failures:
                     _log.info("no link to master", master=name, code=error.code, error=error.message)
             failures += 1
-            longest = min(limits.HEARTBEAT_SECONDS * 2 ** min(failures - 1, 8), _REDIAL_SECONDS_MAX)
-            await trio.sleep(longest * self._chance.uniform(0.5, 1.0))
+            backoff = min(limits.HEARTBEAT_SECONDS * 2 ** min(failures - 1, 8), _REDIAL_SECONDS_MAX)
+            await trio.sleep(backoff * self._rng.uniform(0.5, 1.0))
 
     async def _report(self, name: str, link: PeerConnection) -> None:
         """Exchange reports until the link breaks.
 
-        An answer is a report, too, so of two masters only one asks every period: the one whose name comes first. The
-        other reports when something changed, or when it was not asked. It also looks whether its own link still
-        stands, since the reports of the first come over another.
+        The response is also a report, so only one master of each pair polls every period: the one whose name sorts
+        first. The other sends a report when something changes or when the polls stop. It also checks that its own link
+        is still open, because the polls arrive over a different connection.
         """
-        is_asking = self._me < name
+        is_poller = self._me < name
         while True:
             changed = self._changed
             with trio.move_on_after(_REPORT_TIMEOUT_SECONDS) as timeout:
                 answer = msgspec.convert(await link.call("master.nodes", self._own_report()), ReportParams)
             if timeout.cancelled_caught:
-                raise Unavailable(f"master {name} does not answer")
+                raise Unavailable(f"master {name} is not responding")
             self._merge_report(answer)
             with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):
                 await changed.wait()
-            while not (is_asking or changed.is_set() or link.closed_reason) and self._heartbeats.is_linked(
+            while not (is_poller or changed.is_set() or link.closed_reason) and self._heartbeats.is_linked(
                 name, trio.current_time()
             ):
                 with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):
@@ -272,22 +276,22 @@ class WorkerSessions:
         self._changed.set()
         self._changed = trio.Event()
 
-    # -- what other masters ask -----------------------------------------------------------------------
+    # -- requests from other masters ------------------------------------------------------------------
 
     def check_master(self, peer: RpcPeer) -> None:
         """Raise Forbidden unless the peer is a master of this cluster."""
         if peer.short_name not in self._members:
-            raise Forbidden(f"{peer.name} is no master of this cluster (any more)")
+            raise Forbidden(f"{peer.name} is not (or is no longer) a master of this cluster")
 
-    async def _take_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _handle_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         self.check_master(peer)
         self._merge_report(msgspec.convert(params, ReportParams))
         return self._own_report()
 
     def _own_report(self) -> dict[str, Any]:
-        self._reports_made += 1
+        self._report_count += 1
         ages = self._heartbeats.report(trio.current_time())
-        return {"master": self._me, "instance": self._instance, "number": self._reports_made, "ages": ages}
+        return {"master": self._me, "instance": self._instance, "number": self._report_count, "ages": ages}
 
     def _merge_report(self, report: ReportParams) -> None:
         instance, number = self._newest.get(report.master, (0, 0))
@@ -313,13 +317,13 @@ class WorkerSessions:
 
 
 async def _forward(source: MessageStream, sink: MessageStream) -> None:
-    """Forward messages until the source ends its half.
+    """Forward messages until the source closes its side.
 
-    What it ends with (an error, a cut) ends the relay from the other direction.
+    If the source fails or disconnects, the opposite direction terminates the relay.
     """
     try:
         async for message in source:
             await sink.send(message)
         await sink.send_eof()
     except trio.BrokenResourceError:
-        return  # the worker has ended the stream; its last messages are on their way back
+        return  # the worker closed the stream; its last messages are still being relayed

@@ -1,7 +1,7 @@
-"""Keep what every node uses at the moment, as the nodes report it.
+"""Cache the current resource usage that nodes report.
 
-This is kept in memory only, like heartbeats: nothing is written. A worker reports to the one master that it is
-connected to, some times a minute; a master that is asked asks the others. Pure: time is an argument, in monotonic
+Like heartbeats, usage is kept only in memory. A worker reports a few times a minute to the master that it is connected
+to, and a master that receives a query collects the data from the others. Pure: the time is passed in, in monotonic
 seconds.
 """
 
@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8 import limits
 
-_CONTAINERS_MAX = 256  # of one pod
+_CONTAINERS_MAX = 256  # per pod
 
 
 class ContainerUsage(msgspec.Struct, frozen=True, array_like=True):
@@ -30,9 +30,9 @@ class PodUsage(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeUsage(msgspec.Struct, frozen=True):
-    """Holds the params of ``node.usage``.
+    """Parameters of ``node.usage``.
 
-    ``at``: the end of the time over which it was measured, in seconds since the epoch.
+    ``at`` is the end of the measurement window, in seconds since the epoch.
     """
 
     at: float
@@ -47,28 +47,28 @@ class NodeUsage(msgspec.Struct, frozen=True):
 
 
 class UsageCache:
-    """Holds the usage of the nodes that are connected to this master."""
+    """Latest usage of the nodes connected to this master."""
 
     def __init__(self) -> None:
         self._reported: dict[str, tuple[float, NodeUsage]] = {}
 
-    def add(self, node: str, use: NodeUsage, now: float) -> None:
-        self._reported[node] = (now, use)
-        self._reported = {name: each for name, each in self._reported.items() if _fresh(each[0], now)}
+    def add(self, node: str, usage: NodeUsage, now: float) -> None:
+        self._reported[node] = (now, usage)
+        self._reported = {name: each for name, each in self._reported.items() if _is_fresh(each[0], now)}
 
     def current(self, now: float) -> dict[str, NodeUsage]:
-        return {node: use for node, (reported_at, use) in self._reported.items() if _fresh(reported_at, now)}
+        return {node: usage for node, (reported_at, usage) in self._reported.items() if _is_fresh(reported_at, now)}
 
 
 def newest_usage(answers: Iterable[Mapping[str, NodeUsage]]) -> dict[str, NodeUsage]:
-    """Return the newest usage of each node. A node that has changed its master is known to two for a while."""
-    newest_of: dict[str, NodeUsage] = {}
+    """Return the newest usage of each node. After a node switches masters, both report it for a while."""
+    newest: dict[str, NodeUsage] = {}
     for answer in answers:
-        for node, use in answer.items():
-            if node not in newest_of or newest_of[node].at < use.at:
-                newest_of[node] = use
-    return newest_of
+        for node, usage in answer.items():
+            if node not in newest or newest[node].at < usage.at:
+                newest[node] = usage
+    return newest
 
 
-def _fresh(reported_at: float, now: float) -> bool:
+def _is_fresh(reported_at: float, now: float) -> bool:
     return now - reported_at <= limits.USAGE_KEPT_SECONDS

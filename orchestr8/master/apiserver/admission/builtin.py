@@ -1,11 +1,12 @@
-"""Complete and check an object by the cluster's own rules, before and after others may change it (chain.py).
+"""Built-in defaulting and validation, which run before and after the mutating webhooks and policies (chain.py).
 
-First an object is prepared: the server's fields, what the cluster's state adds, and defaults. Then it is checked, and
-every error names its field. The server's own fields (uid, creationTimestamp, generation, deletionTimestamp) are set
-here, never by clients.
+An object is first prepared: it gets the server-owned fields, values from the cluster state, and defaults. It is then
+validated, and every error names its field. The server-owned fields (uid, creationTimestamp, generation,
+deletionTimestamp) are set here, never by clients.
 
-``spec`` and ``status`` have one writer each: a create or update of the object drops its status; a status update drops
-everything else, except what status_updates.py lets through.
+``spec`` and ``status`` are written separately. Creating or updating the object ignores its status; a status update
+ignores everything else, except what status_updates.py allows.
+
 Source: Kubernetes API conventions, "Metadata", "Spec and Status".
 """
 
@@ -59,18 +60,18 @@ from orchestr8.master.controllers import service_addresses
 from orchestr8.master.volume_matching import default_class
 from orchestr8.store.view import View
 
-_GENERATE_NAME_CHARS = 58  # with the suffix, a name has 63
+_GENERATE_NAME_CHARS = 58  # 63 characters with the random suffix
 
 
 def prepare_create(target: ResourceTarget, obj: Any, view: View, context: AdmissionContext) -> Any:
-    """Complete a new object with the server's fields, the cluster's choices and defaults.
+    """Fill in a new object's server-owned fields, values from the cluster state, and defaults.
 
-    Raises BadRequest and Forbidden (the namespace or the service account). A prepared object can be prepared again
-    after a webhook or policy has changed it.
+    Raises BadRequest, or Forbidden for a problem with the namespace or service account. Safe to call again after a
+    webhook or policy has mutated the object.
     """
     obj = with_request_namespace(target, obj)
     meta = obj.metadata
-    raise_invalid(target, meta.name, too_large(obj, codec.size(obj)))  # before defaults make it larger
+    raise_invalid(target, meta.name, too_large(obj, codec.size(obj)))  # check before defaulting makes it larger
     if (meta.resource_version or "").isdecimal() and (meta.resource_version or "").strip("0"):
         raise BadRequest("metadata.resourceVersion: should not be set on objects to be created")
     check_not_terminating(view, target)
@@ -88,7 +89,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
         generation=1 if target.kind.generation else None,
         self_link=None,
     )
-    if target.kind.subresource("status") is not None and not isinstance(obj, Node):  # a node sends its own status
+    if target.kind.subresource("status") is not None and not isinstance(obj, Node):  # a node supplies its own status
         obj = with_status(obj, None if isinstance(obj, CustomObject) else type(obj.status)())
     obj = apply_defaults(_fill_from_cluster(with_requester(obj, context.identity), view))
     if isinstance(target.kind, CustomKind) and _has_default_status(target.kind):
@@ -103,7 +104,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
 
 
 async def check_create(target: ResourceTarget, obj: Any, view: View, context: AdmissionContext) -> Admitted:
-    """Check a prepared object and return what a create stores. Raises Forbidden and Invalid."""
+    """Validate a prepared object and return the object to store. Raises Forbidden or Invalid."""
     distinct = with_distinct_owners(obj)
     obj = distinct.obj
     size_bytes = codec.size(obj)
@@ -122,9 +123,9 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
 
 
 def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
-    """Complete what an update asks for. The result can be prepared again, like a new object.
+    """Build the updated object from the request. Like ``prepare_create``, it is safe to call again.
 
-    Raises BadRequest and Conflict (the uid or resourceVersion differs from the stored one).
+    Raises BadRequest, or Conflict if the uid or resourceVersion differs from the stored one.
     """
     new = with_request_namespace(target, new)
     check_preconditions(target, old, new)
@@ -147,7 +148,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
 
 
 async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, context: AdmissionContext) -> Admitted:
-    """Check a prepared update and return what it stores; ``old`` itself when nothing changes. Raises Invalid."""
+    """Validate a prepared update and return the object to store (``old`` if unchanged). Raises Invalid."""
     distinct = Admitted(new) if target.subresource else with_distinct_owners(new)
     new = distinct.obj
     if new == old:
@@ -171,7 +172,7 @@ def _has_default_status(kind: CustomKind) -> bool:
 
 
 def _with_stored_decision(old: CertificateSigningRequest, new: CertificateSigningRequest) -> CertificateSigningRequest:
-    """Return ``new`` with the decision as it is stored, where a signer repeats it in other words."""
+    """Return ``new`` with the stored approval or denial, which a signer may have repeated with different text."""
     decided = {each.type: each for each in old.status.conditions if each.type in DECISIONS}
     conditions = tuple(decided.get(each.type, each) for each in new.status.conditions)
     return msgspec.structs.replace(new, status=msgspec.structs.replace(new.status, conditions=conditions))
@@ -188,9 +189,9 @@ def _check_changed(subresource: str, old: Any, new: Any, size_bytes: int) -> tup
 
 
 def _generation_content(target: ResourceTarget, obj: Any) -> Any:
-    """Return the part of an object whose changes metadata.generation counts."""
+    """Return the parts of an object whose changes increment metadata.generation."""
     if isinstance(obj, Deployment) and not target.subresource:
-        return obj.spec, obj.metadata.annotations  # its ReplicaSet gets them
+        return obj.spec, obj.metadata.annotations  # the annotations are copied to its ReplicaSet
     if isinstance(obj, EndpointSlice):
         return obj.endpoints, obj.ports, obj.metadata.labels
     if isinstance(obj, PodTemplate):
@@ -205,9 +206,9 @@ def _spec(obj: Object) -> Any:
 
 
 def _fill_from_cluster(obj: Any, view: View) -> Any:
-    """Fill in what the object leaves out and the cluster's state decides, before its defaults.
+    """Fill in omitted fields from the cluster state, before defaulting.
 
-    Raises Forbidden when it names something that does not exist.
+    Raises Forbidden if the object references something that does not exist.
     """
     step = _FILL_STEPS.get(type(obj))
     return obj if step is None else step(obj, view)
@@ -220,7 +221,7 @@ def _with_service_account(pod: Pod, view: View) -> Pod:
 
 
 def _with_storage_class(claim: PersistentVolumeClaim, view: View) -> PersistentVolumeClaim:
-    """Set the default storage class unless the claim names one; "" means that it wants none."""
+    """Set the default storage class if the claim names none. An empty name explicitly means no class."""
     default = default_class(view.list(StorageClass)) if class_of(claim) is None else None
     if default is None:
         return claim
@@ -229,7 +230,7 @@ def _with_storage_class(claim: PersistentVolumeClaim, view: View) -> PersistentV
 
 
 def _with_ingress_class(ingress: Ingress, view: View) -> Ingress:
-    """Set the default class of an Ingress that names none; of several defaults, the newest counts.
+    """Set the default class on an Ingress that names none. If there are several defaults, the newest wins.
 
     Source: Kubernetes, "Ingress".
     """

@@ -1,7 +1,8 @@
-"""Check CertificateSigningRequests: who sends, approves and signs them, and whether their signer could sign them.
+"""Admission of CertificateSigningRequests: the requester, approval, signing, and the signer's rules.
 
-The server fills in who sends a request. A request that its signer would never sign is refused at once. Approving and
-signing need the right to do so for the request's signer.
+The server fills in the requester. A request that its signer would never sign is rejected immediately. Approving or
+signing requires permission to do so for the request's signer.
+
 Source: Kubernetes, "Certificates and Certificate Signing Requests" (authorization).
 """
 
@@ -29,7 +30,7 @@ DECISIONS = ("Approved", "Denied")
 
 
 def with_requester(obj: Any, identity: Identity) -> Any:
-    """Fill in the identity that sends a CertificateSigningRequest; return any other object as it is."""
+    """Set the requester of a CertificateSigningRequest. Return any other object unchanged."""
     if not isinstance(obj, CertificateSigningRequest):
         return obj
     spec = msgspec.structs.replace(
@@ -64,15 +65,15 @@ def check_signer(verb: str, request: CertificateSigningRequest, identity: Identi
 def check_signing(
     old: CertificateSigningRequest, new: CertificateSigningRequest, identity: Identity, view: View
 ) -> None:
-    """Check what a signer writes into the status. Raises Forbidden."""
+    """Check a signer's status update. Raises Forbidden."""
     if any(find_condition(old, each) != find_condition(new, each) for each in DECISIONS):
-        raise Forbidden("status.conditions: a request is approved or denied through /approval")
+        raise Forbidden("status.conditions: use the /approval subresource to approve or deny a request")
     if new.status != old.status:
         check_signer("sign", new, identity, view)
 
 
 def check_signable(request: CertificateSigningRequest, view: View, context: AdmissionContext) -> None:
-    """Raise Invalid for a request that cannot be signed, and Forbidden when it breaks a built-in signer's rules."""
+    """Raise Invalid if the request cannot be signed, or Forbidden if it violates a built-in signer's rules."""
     spec = request.spec
     try:
         if spec.signer_name in signers.SIGNERS:
@@ -86,10 +87,10 @@ def check_signable(request: CertificateSigningRequest, view: View, context: Admi
 
 
 def _check_own_names(pem: bytes, view: View, context: AdmissionContext) -> None:
-    """Refuse a serving certificate for names or addresses that do not belong to the requesting node alone.
+    """Reject a serving certificate for names or addresses that do not belong exclusively to the requesting node.
 
-    Whoever trusts the CA would take a node that serves under a master's name for the API server. A node reports its
-    addresses itself, so they only count as far as no other node reports them.
+    A node with a certificate for a master's name could impersonate the API server to any client that trusts the CA.
+    Node addresses are self-reported, so an address only counts if no other node reports it.
     """
     common_name, requested = signers.served_as(pem)
     name = common_name.removeprefix(signers.NODE)
@@ -99,7 +100,8 @@ def _check_own_names(pem: bytes, view: View, context: AdmissionContext) -> None:
     own |= {each for each in reported.pop(name, ()) if _is_host_address(each, services)}.difference(*reported.values())
     if foreign_names := sorted(set(requested) - (own - context.master_addresses_fn())):
         raise Forbidden(
-            f"{signers.KUBELET_SERVING}: node {name} alone must have the names and addresses {', '.join(foreign_names)}"
+            f"{signers.KUBELET_SERVING}: these names and addresses do not belong exclusively to node {name}: "
+            f"{', '.join(foreign_names)}"
         )
 
 
@@ -107,5 +109,5 @@ def _is_host_address(address: str, services: Iterable[IPv4Network | IPv6Network]
     try:
         parsed = ip_address(address)
     except ValueError:
-        return False  # a name leads wherever its DNS says
+        return False  # a DNS name can resolve to anything
     return is_of_one_host(parsed) and not any(parsed in network for network in services)

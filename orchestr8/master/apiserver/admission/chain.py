@@ -1,8 +1,8 @@
-"""Admit one request: the cluster's own rules (builtin.py), then webhooks and policies that its users have installed.
+"""The admission chain: the built-in rules (builtin.py), and the webhooks and policies that users have installed.
 
-The order is: the server's fields and defaults; mutating policies, then mutating webhooks; all rules and checks;
-validating policies, then validating webhooks. Webhooks take time, so the write that follows compares revisions, and an
-object that has changed meanwhile is admitted again.
+The order is: server-owned fields and defaults; mutating policies, then mutating webhooks; built-in validation and
+checks; validating policies, then validating webhooks. Webhooks can be slow, so the subsequent write is conditional on
+the revision, and admission is repeated if the object changed in the meantime.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from orchestr8.store.view import View
 
 
 class AdmissionChain(msgspec.Struct, frozen=True):
-    """Admit one request."""
+    """Admission of one request."""
 
     deps: ApiDeps
     target: ResourceTarget
@@ -43,22 +43,22 @@ class AdmissionChain(msgspec.Struct, frozen=True):
     dry_run: bool
 
     async def create(self, obj: Any, view: View) -> Admitted:
-        """Return the object that a create stores. Raises BadRequest, Forbidden, Invalid and HttpError."""
+        """Admit a create and return the object to store. Raises BadRequest, Forbidden, Invalid or HttpError."""
         draft = prepare_create(self.target, obj, view, self.context)
         uid, warnings = draft.metadata.uid, _NO_WARNINGS
-        if view.derived(_MUTATORS, _may_mutate):
+        if view.derived(_MUTATORS, _has_mutators):
             changed, warnings = await self._mutate(self._review("CREATE", None, draft, view), view)
             draft = with_metadata(prepare_create(self.target, changed, view, self.context), uid=uid)
         admitted = await check_create(self.target, draft, view, self.context)
         return await self._finish("CREATE", None, admitted, warnings, view)
 
     async def create_controller_pod(self, pod: Pod, view: View) -> Pod:
-        """Return a pod of one of the cluster's controllers as webhooks and policies change it.
+        """Admit a pod created by a built-in controller, and return it as mutated by webhooks and policies.
 
-        Only their changes are validated, because the pod's template may predate the current rules. Raises HttpError and
+        Only the mutations are validated, because the pod's template may predate the current rules. Raises HttpError or
         Invalid.
         """
-        if view.derived(_MUTATORS, _may_mutate):
+        if view.derived(_MUTATORS, _has_mutators):
             changed, _ = await self._mutate(self._review("CREATE", None, pod, view), view)
             meta = pod.metadata
             changed = with_metadata(changed, name=meta.name, uid=meta.uid, namespace=meta.namespace)
@@ -68,27 +68,27 @@ class AdmissionChain(msgspec.Struct, frozen=True):
         return pod
 
     async def update(self, old: Any, new: Any, view: View) -> Admitted:
-        """Return the object that an update stores; ``old`` itself when nothing changes.
+        """Admit an update and return the object to store (``old`` if unchanged).
 
-        Raises like ``create``, and Conflict.
+        Raises Conflict, and the same errors as ``create``.
         """
         draft, warnings = prepare_update(self.target, old, new), _NO_WARNINGS
-        if view.derived(_MUTATORS, _may_mutate):
+        if view.derived(_MUTATORS, _has_mutators):
             changed, warnings = await self._mutate(self._review("UPDATE", old, draft, view), view)
             draft = prepare_update(self.target, old, changed)
         admitted = await check_update(self.target, old, draft, view, self.context)
         return await self._finish("UPDATE", old, admitted, warnings, view)
 
     async def delete(self, old: Any, view: View) -> None:
-        """Check whether an object may be deleted. Raises Forbidden and HttpError."""
+        """Check that an object may be deleted. Raises Forbidden or HttpError."""
         check(AdmissionRequest("DELETE", self.target, old, None, view, self.context))
         await self.validate("DELETE", old, None, view)
 
     async def connect(self, request: Request) -> None:
-        """Check whether the client may connect to a pod (exec, attach, port-forward, proxy). Raises HttpError."""
+        """Check that the client may connect to a pod (exec, attach, port-forward, proxy). Raises HttpError."""
         query, subresource = request.query, self.target.kind.subresource(self.target.subresource)
-        assert subresource is not None  # routes.py has checked it
-        if self.target.subresource == PROXY:  # its parameters are for the pod
+        assert subresource is not None  # checked in routes.py
+        if self.target.subresource == PROXY:  # the query parameters are meant for the pod
             value: dict[str, Any] = {"path": split_proxy_path(request.path)[1]}
         else:
             value = {name: query.flag(name) for name in _STREAM_FLAGS} | {"container": query.text("container")}
@@ -99,8 +99,8 @@ class AdmissionChain(msgspec.Struct, frozen=True):
         await self.validate("CONNECT", None, options, self.deps.store.view())
 
     async def validate(self, operation: Operation, old: Any, new: Any, view: View) -> tuple[str, ...]:
-        """Ask the policies and webhooks that may only refuse; return their warnings. Raises HttpError and Forbidden."""
-        if not view.derived(_VALIDATORS, _may_refuse):
+        """Run the validating policies and webhooks, and return their warnings. Raises HttpError or Forbidden."""
+        if not view.derived(_VALIDATORS, _has_validators):
             return ()
         review = self._review(operation, old, new, view)
         return (
@@ -109,7 +109,7 @@ class AdmissionChain(msgspec.Struct, frozen=True):
         )
 
     async def _mutate(self, review: AdmissionReview, view: View) -> tuple[Any, Sequence[str]]:
-        """Return the object as policies and then webhooks change it, and their warnings. Raises HttpError."""
+        """Run the mutating policies, then webhooks. Return the object and their warnings. Raises HttpError."""
         policy_results: PolicyResults = {}
         review = msgspec.structs.replace(
             review, new=await apply_mutating_policies(self.deps, view, review, policy_results)
@@ -142,9 +142,9 @@ _MUTATORS = frozenset(each.__name__ for each in (MutatingAdmissionPolicyBinding,
 _VALIDATORS = frozenset(each.__name__ for each in (ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration))
 
 
-def _may_mutate(view: View) -> bool:
+def _has_mutators(view: View) -> bool:
     return any(map(view.count, _MUTATORS))
 
 
-def _may_refuse(view: View) -> bool:
+def _has_validators(view: View) -> bool:
     return any(map(view.count, _VALIDATORS))

@@ -1,8 +1,7 @@
-"""Refuse valid objects because of the cluster's state or of the user who sends them.
+"""Admission checks that reject otherwise valid objects based on the cluster state or the requesting user.
 
-A check returns warnings for the client, or raises Forbidden. All checks run on every write, also on a dry run, in the
-order of ``CHECKS``. Objects that are stored already are not checked again, unless the write changes what a check is
-about.
+A check returns warnings for the client or raises Forbidden. All checks run on every write, including dry runs, in the
+order of ``CHECKS``. An existing object is only checked again if the write changes the fields that the check covers.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ from orchestr8.master.namespace_limits import limit_ranges
 from orchestr8.master.nodes.registration import may_set_label
 from orchestr8.master.volume_matching import requested_bytes
 
-_TYPO_WARNINGS = 32
+_MAX_TYPO_WARNINGS = 32
 Check = Callable[[AdmissionRequest], tuple[str, ...]]
 
 
@@ -51,7 +50,7 @@ def check(request: AdmissionRequest) -> tuple[str, ...]:
 
 
 async def check_custom_object(target: ResourceTarget, old: Any, new: Any) -> None:
-    """Raise Invalid with all errors of a custom object; accept objects of built-in kinds.
+    """Validate a custom object and raise Invalid with all its errors. Built-in kinds are ignored.
 
     ``old`` is None for a new object.
     """
@@ -65,7 +64,7 @@ async def check_custom_object(target: ResourceTarget, old: Any, new: Any) -> Non
 
 
 def _check_claim_growth(request: AdmissionRequest) -> tuple[str, ...]:
-    """Let a claim grow only if its storage class allows it."""
+    """Allow a claim to grow only if its storage class permits expansion."""
     old, new = request.old, request.new
     if not isinstance(new, PersistentVolumeClaim) or old is None or requested_bytes(new) <= requested_bytes(old):
         return ()
@@ -79,7 +78,7 @@ def _check_claim_growth(request: AdmissionRequest) -> tuple[str, ...]:
 
 
 def _check_classes(request: AdmissionRequest) -> tuple[str, ...]:
-    """Refuse a new pod that names a class which does not exist."""
+    """Reject a new pod whose priority class or runtime class does not exist."""
     if (
         request.old is None
         and isinstance(request.new, Pod)
@@ -90,7 +89,7 @@ def _check_classes(request: AdmissionRequest) -> tuple[str, ...]:
 
 
 def _check_pod_security(request: AdmissionRequest) -> tuple[str, ...]:
-    """Apply the namespace's pod security level: refuse a pod that breaks it, warn of a workload whose pods would."""
+    """Apply the namespace's pod security level: reject violating pods, and warn about violating workloads."""
     new = request.new
     if not request.spec_changed or request.target.subresource not in ("", "ephemeralcontainers"):
         return ()
@@ -104,8 +103,8 @@ def _check_pod_security(request: AdmissionRequest) -> tuple[str, ...]:
     return (f"would {violation.replace('violates', 'violate', 1)}",) if violation else ()
 
 
-def _warn_of_missing_token(request: AdmissionRequest) -> tuple[str, ...]:
-    """Warn when pods name a service account but get no token, because the cluster mounts tokens only on request."""
+def _warn_about_missing_token(request: AdmissionRequest) -> tuple[str, ...]:
+    """Warn if pods name a service account but get no token because automounting is disabled by default."""
     spec = request.pod_spec if request.spec_changed else None
     if spec is None or spec.service_account_name in (None, "", "default"):
         return ()
@@ -115,7 +114,7 @@ def _warn_of_missing_token(request: AdmissionRequest) -> tuple[str, ...]:
     ):
         return ()
     return (
-        f"pods of service account {spec.service_account_name} get no token unless the pod or the account says "
+        f"pods of service account {spec.service_account_name} get no token unless the pod or the account sets "
         "automountServiceAccountToken: true",
     )
 
@@ -129,18 +128,18 @@ def _check_certificate_request(request: AdmissionRequest) -> tuple[str, ...]:
     return ()
 
 
-def _warn_of_typos(request: AdmissionRequest) -> tuple[str, ...]:
-    """Warn of likely typing errors.
+def _warn_about_typos(request: AdmissionRequest) -> tuple[str, ...]:
+    """Warn about likely typos.
 
-    Pods are only checked when they are new: they change often, and rarely by people.
+    Pods are only checked on creation, because they are updated often, and rarely by people.
     """
     if not request.spec_changed or (request.old is not None and isinstance(request.new, Pod)):
         return ()
-    return tuple(islice(object_warnings(request.new, is_new=request.old is None), _TYPO_WARNINGS))
+    return tuple(islice(object_warnings(request.new, is_new=request.old is None), _MAX_TYPO_WARNINGS))
 
 
 def _check_limit_ranges(request: AdmissionRequest) -> tuple[str, ...]:
-    """Raise Forbidden when a new or resized pod, or a changed claim, breaks a LimitRange."""
+    """Raise Forbidden if a new or resized pod, or a changed claim, violates a LimitRange."""
     new = request.new
     is_sized = isinstance(new, Pod) and (request.old is None or request.target.subresource == "resize")
     if (is_sized or (isinstance(new, PersistentVolumeClaim) and request.spec_changed)) and (
@@ -151,10 +150,11 @@ def _check_limit_ranges(request: AdmissionRequest) -> tuple[str, ...]:
 
 
 def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
-    """Restrict what a node may write about itself to what it may say when it registers.
+    """Limit what a node may write about itself to what it may set at registration. Raises Forbidden.
 
-    It may only write its own objects; labels that people use to place pods, taints and address ranges are not its own
-    to set. It may cordon itself, as it does when it leaves. Raises Forbidden.
+    A node may only write its own objects. It may not change its taints, its pod CIDRs or the labels that users rely on
+    to place pods. It may cordon itself, which it does when it leaves.
+
     Source: Kubernetes, "Admission Control" (NodeRestriction).
     """
     node, new = requesting_node(request.context.identity), request.new
@@ -164,28 +164,28 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
         return ()
     prefix = f'{request.target.resource} "{request.name}" is forbidden: node "{node}" '
     if request.name != node:
-        raise Forbidden(f"{prefix}may only write its own")
+        raise Forbidden(f"{prefix}may only modify its own objects")
     if isinstance(new, Node):
         old = request.old if request.old is not None else Node()
         changed = dict(old.metadata.labels.items() ^ new.metadata.labels.items())
         if reserved := sorted(key for key in changed if not may_set_label(key)):
-            raise Forbidden(f"{prefix}may not give itself these labels, nor take them away: {', '.join(reserved)}")
+            raise Forbidden(f"{prefix}may not add, change or remove these labels: {', '.join(reserved)}")
         cordoned = msgspec.structs.replace(old.spec, unschedulable=True)
-        if new.spec not in ((old.spec, cordoned) if request.old is not None else (_allowed_first_spec(new.spec),)):
-            raise Forbidden(f"{prefix}may not change its taints and ranges, nor uncordon itself")
+        if new.spec not in ((old.spec, cordoned) if request.old is not None else (_allowed_initial_spec(new.spec),)):
+            raise Forbidden(f"{prefix}may not change its taints or pod CIDRs, or uncordon itself")
     return ()
 
 
-def _allowed_first_spec(spec: NodeSpec) -> NodeSpec:
-    """Return the part of its spec that a new node may set."""
+def _allowed_initial_spec(spec: NodeSpec) -> NodeSpec:
+    """Return the spec fields that a new node may set."""
     return msgspec.structs.replace(NodeSpec(), taints=spec.taints, provider_id=spec.provider_id)
 
 
 def _check_host_addresses(request: AdmissionRequest) -> tuple[str, ...]:
-    """Refuse Services and pods that claim addresses or ports of the hosts or the masters.
+    """Reject Services and pods that claim addresses or ports that belong to the hosts or masters.
 
-    The rules are in api/network/reservations.py. Only new claims are refused, so that an object which an earlier
-    version stored can still be changed, and made smaller; nodes ignore such a claim. Raises Forbidden, which names the
+    The rules are in api/network/reservations.py. Only new claims are rejected, so that an object stored by an earlier
+    version can still be updated and have such claims removed; nodes ignore them. Raises Forbidden with the offending
     field.
     """
     service = isinstance(request.new, Service)
@@ -211,16 +211,16 @@ def _has_host_port(spec: PodSpec) -> bool:
 
 
 def _is_controlled(obj: Any) -> bool:
-    """Return whether a workload's controller made the pod.
+    """Return whether the object is a pod that a workload controller created.
 
-    Such a pod was checked with its workload; one of a workload that an earlier version stored still runs, without the
-    port.
+    Such a pod was already checked as part of its workload. If an earlier version stored the workload, the pod still
+    runs, but without the port.
     """
     return isinstance(obj, Pod) and controller_of(obj) is not None
 
 
 def _address_problems(request: AdmissionRequest, reserved: HostReservations) -> Iterator[tuple[str, str]]:
-    """Yield each refused field and the reason."""
+    """Yield each rejected field with the reason."""
     if isinstance(request.new, Service):
         problems = _service_problems(request.new.spec, reserved)
     else:
@@ -241,7 +241,7 @@ def _service_problems(spec: ServiceSpec, reserved: HostReservations) -> Iterator
 
 def _pod_problems(spec: PodSpec, reserved: HostReservations) -> Iterator[tuple[str, str]]:
     if spec.host_network:
-        return  # it can only listen on ports that the host does not use
+        return  # it can only bind ports that are free on the host
     for kind, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
         for position, container in enumerate(containers):
             for index, port in enumerate(container.ports):
@@ -251,11 +251,11 @@ def _pod_problems(spec: PodSpec, reserved: HostReservations) -> Iterator[tuple[s
 
 CHECKS: tuple[Check, ...] = (
     check_unsupported,
-    _warn_of_typos,
+    _warn_about_typos,
     _check_classes,
     _check_pod_security,
     _check_claim_growth,
-    _warn_of_missing_token,
+    _warn_about_missing_token,
     _check_certificate_request,
     check_trust,
     check_admin_access,

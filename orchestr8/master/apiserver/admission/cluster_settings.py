@@ -1,8 +1,7 @@
-"""Handle POST and DELETE of the ClusterSettings, which always exist.
+"""Handle POST and DELETE on the ClusterSettings, which always exist.
 
-Deleting them restores the defaults in the same write, so that there is no moment without settings, in which nodes would
-change how they reach each other. Creating them succeeds only while they have their defaults, so that nobody's choices
-are overwritten.
+A delete restores the defaults in the same write, because a moment without settings would make nodes reconfigure their
+networking. A create only succeeds while the settings are at their defaults, so it never overwrites a user's changes.
 """
 
 from __future__ import annotations
@@ -20,17 +19,17 @@ from orchestr8.master.apiserver.admission.context import AdmissionContext
 from orchestr8.master.controllers.overlay_mode import with_status
 from orchestr8.store.view import View
 
-_PERMANENT_FIELDS = ("key_generation", "pod_cidr_v6", "service_cidr_v6")  # in use, so they are never reset
+_PERMANENT_FIELDS = ("key_generation", "pod_cidr_v6", "service_cidr_v6")  # never reset, because they are in use
 
 
 def reset_settings(settings: ClusterSettings, view: View, context: AdmissionContext) -> ClusterSettings:
-    """Return the settings after a deletion: a new object with the defaults."""
+    """Return the settings that result from a delete: a new object with the defaults."""
     meta = ObjectMeta(name=NAME, uid=context.names.uid(), creation_timestamp=to_seconds(context.now), generation=1)
     return with_status(ClusterSettings(metadata=meta, spec=_default_spec(settings)), view.list(Node))
 
 
 def create_settings(settings: Any, sent: ClusterSettings) -> ClusterSettings:
-    """Return the settings that a client creates. Raises AlreadyExists when somebody has changed them before."""
+    """Return the settings that result from a create. Raises AlreadyExists if they were already customised."""
     if settings.spec != _default_spec(settings):
         raise AlreadyExists(f'clustersettings.orchestr8.io "{NAME}" already exists')
     requested = sent.spec.network

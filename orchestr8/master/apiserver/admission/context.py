@@ -1,4 +1,4 @@
-"""Define what admission needs to know beside the objects, and what it returns."""
+"""Inputs and results of the admission steps."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from orchestr8.store.view import View
 
 
 class AdmissionContext(msgspec.Struct, frozen=True):
-    """Hold the context of a request: the time, the user, and the names and addresses that belong to the masters."""
+    """Context of a request: the time, the user, and the names and addresses that belong to the masters."""
 
     now: dt.datetime
     names: NameGenerator
@@ -29,21 +29,21 @@ class AdmissionContext(msgspec.Struct, frozen=True):
     eviction_seconds: int
 
     def current_ranges(self, view: View) -> ServiceRanges:
-        """Return the address ranges, with the IPv6 range of the current cluster settings."""
+        """Return the address ranges, including the IPv6 range from the current cluster settings."""
         return self.ranges.with_ipv6(settings.cluster_settings(view).spec.network.service_cidr_v6)
 
 
 class Admitted(msgspec.Struct, frozen=True):
-    """Hold an admitted object and the warnings for the client."""
+    """An admitted object and the warnings for the client."""
 
     obj: Any
     warnings: tuple[str, ...] = ()
 
 
 class AdmissionRequest(msgspec.Struct, frozen=True):
-    """Describe one write to the checks.
+    """One write, as passed to the checks.
 
-    ``old`` is None for CREATE and ``new`` is None for DELETE; both have their defaults.
+    ``old`` is None for CREATE and ``new`` is None for DELETE. Both have their defaults applied.
     """
 
     operation: Literal["CREATE", "UPDATE", "DELETE"]
@@ -60,7 +60,7 @@ class AdmissionRequest(msgspec.Struct, frozen=True):
 
     @property
     def spec_changed(self) -> bool:
-        """Return whether the write changes the spec: a stored spec has been checked when it was written."""
+        """Return whether the write changes the spec. An unchanged spec was checked when it was written."""
         if self.new is None:
             return False
         if self.old is None:
@@ -74,6 +74,6 @@ class AdmissionRequest(msgspec.Struct, frozen=True):
     def pod_spec(self) -> PodSpec | None:
         """Return the spec of the new pod, or of the pods that the new workload will create."""
         spec = getattr(self.new, "spec", None)
-        spec = getattr(getattr(spec, "job_template", None), "spec", spec)  # a CronJob's
+        spec = getattr(getattr(spec, "job_template", None), "spec", spec)  # CronJob
         spec = spec if isinstance(self.new, Pod) else getattr(getattr(spec, "template", None), "spec", None)
         return spec if isinstance(spec, PodSpec) else None

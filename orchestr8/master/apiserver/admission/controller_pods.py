@@ -1,8 +1,8 @@
-"""Put the pods that the cluster's own controllers create to webhooks and policies, before they are written.
+"""Run admission webhooks and policies on the pods that the built-in controllers create.
 
-Without this, a sidecar injector would miss the pods of a Deployment, and a Deployment would be a way around a policy
-for pods. Only new pods are admitted here; everything else that controllers write follows from what users wrote. A
-cluster without webhooks and policies pays nothing.
+Without this, a sidecar injector would miss a Deployment's pods, and a Deployment could bypass a pod policy. Only new
+pods are admitted here; all other controller writes derive from what users wrote. There is no overhead in a cluster
+without webhooks or policies.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _ADMISSION_KINDS = tuple(
     )
 )
 _POD = kinds.by_name("Pod")
-_CONCURRENT_PODS = 8  # of one transaction
+_CONCURRENT_PODS = 8  # per transaction
 
 
 async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
-    """Return ``txn`` with its new pods as mutating webhooks change them. Raises Forbidden when one is refused."""
+    """Return ``txn`` with the mutations applied to its new pods. Raises Forbidden if any pod is rejected."""
     view = deps.store.view()
     if not any(view.stored_list(kind) for kind in _ADMISSION_KINDS):
         return txn
@@ -48,7 +48,7 @@ async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
         deps.clock.now(), deps.names, ranges, identity, deps.masters.host_names, deps.eviction_seconds
     )
     writes: list[Put | Delete] = list(txn.writes)
-    refusals: list[Orchestr8Error] = []
+    errors: list[Orchestr8Error] = []
     limiter = trio.CapacityLimiter(_CONCURRENT_PODS)
 
     async def admit(index: int, put: Put) -> None:
@@ -57,8 +57,8 @@ async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
         async with limiter:
             try:
                 pod = await chain.create_controller_pod(codec.decode("Pod", put.data), view)
-            except Orchestr8Error as refusal:  # also when a rule takes too long
-                refusals.append(refusal)
+            except Orchestr8Error as error:  # includes rules that exceed their CPU limit
+                errors.append(error)
             else:
                 writes[index] = Put(put.key, codec.encode(pod))
 
@@ -66,6 +66,6 @@ async def admit_pods(deps: ApiDeps, controller: str, txn: Txn) -> Txn:
         for index, write in enumerate(txn.writes):
             if isinstance(write, Put) and write.key.kind == "Pod" and Compare(write.key, ABSENT) in txn.compares:
                 nursery.start_soon(admit, index, write)
-    if refusals:
-        raise Forbidden(refusals[0].message)
+    if errors:
+        raise Forbidden(errors[0].message)
     return msgspec.structs.replace(txn, writes=tuple(writes))

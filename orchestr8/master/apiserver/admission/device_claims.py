@@ -1,4 +1,4 @@
-"""Refuse claims for devices that others use, except in namespaces whose label allows it.
+"""Reject claims for admin access to devices, unless a label on the namespace allows them.
 
 Source: Kubernetes, "Dynamic Resource Allocation" (admin access).
 """
@@ -12,11 +12,11 @@ from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 
 _LABEL = "resource.kubernetes.io/admin-access"
-_WHY = f"Forbidden: admin access to devices requires the `{_LABEL}: true` label on the containing namespace"
+_MESSAGE = f"Forbidden: admin access to devices requires the `{_LABEL}: true` label on the containing namespace"
 
 
 def check_admin_access(request: AdmissionRequest) -> tuple[str, ...]:
-    """Raise Invalid for a new claim or template that asks for adminAccess without the label."""
+    """Raise Invalid if a new claim or template requests adminAccess and the namespace lacks the label."""
     new = request.new
     if request.old is not None or not isinstance(new, ResourceClaim | ResourceClaimTemplate):
         return ()
@@ -24,7 +24,7 @@ def check_admin_access(request: AdmissionRequest) -> tuple[str, ...]:
     if namespace is None or namespace.metadata.labels.get(_LABEL) != "true":
         path, spec = ("spec", new.spec) if isinstance(new, ResourceClaim) else ("spec.spec", new.spec.spec)
         causes = tuple(
-            Cause(f"{path}.devices.requests[{index}].adminAccess", _WHY, "FieldValueForbidden")
+            Cause(f"{path}.devices.requests[{index}].adminAccess", _MESSAGE, "FieldValueForbidden")
             for index, each in enumerate(spec.devices.requests)
             if each.exactly is not None and each.exactly.admin_access
         )

@@ -1,7 +1,8 @@
-"""Prevent privilege escalation: nobody may grant rights that he does not have.
+"""Prevent privilege escalation: users cannot grant permissions that they do not hold.
 
-Whoever writes a role must have all of its rules, or the verb ``escalate`` on roles; whoever binds a role must have all
-of its rules, or the verb ``bind`` on it.
+To write a role, a user must hold all its rules or have the ``escalate`` verb on roles. To bind a role, a user must hold
+all its rules or have the ``bind`` verb on it.
+
 Source: Kubernetes, "Using RBAC Authorization" (privilege escalation prevention).
 """
 
@@ -20,11 +21,11 @@ from orchestr8.master.controllers.default_roles import ROLES
 if TYPE_CHECKING:
     from orchestr8.master.apiserver.admission.context import AdmissionRequest
 
-_RULE_BYTES = 100  # of a typical rule
+_RULE_BYTES = 100  # size of a typical rule
 
 
 async def check_no_escalation(request: AdmissionRequest) -> None:
-    """Raise Forbidden when the write would grant more rights than the user has, and NotFound for a missing role."""
+    """Raise Forbidden if the write grants permissions that the user lacks, or NotFound for a missing role."""
     match request.new:
         case Role() | ClusterRole() as role:
             if request.old is None or _granting_fields(request.old) != _granting_fields(role):
@@ -36,12 +37,12 @@ async def check_no_escalation(request: AdmissionRequest) -> None:
 
 
 def _granting_fields(role: Role | ClusterRole) -> tuple[Any, ...]:
-    """Return the fields of a role that decide what it grants; by its labels, other roles include its rules."""
+    """Return the fields that determine what a role grants. Labels count, because they select it for aggregation."""
     return role.rules, role.metadata.labels, role.aggregation_rule if isinstance(role, ClusterRole) else None
 
 
 def _granted_rules(role: Role | ClusterRole) -> tuple[PolicyRule, ...]:
-    """Return what a role grants. An aggregated role can come to grant anything."""
+    """Return the rules that a role grants. An aggregated role could eventually grant anything."""
     is_aggregated = isinstance(role, ClusterRole) and role.aggregation_rule is not None
     return ROLES["cluster-admin"].rules if is_aggregated else role.rules
 
@@ -59,6 +60,6 @@ async def _check_grant(
         (len(granted) + len(own_rules)) * _RULE_BYTES, partial(uncovered, granted, own_rules)
     ):
         raise Forbidden(
-            f'{request.target.resource} "{request.name}" is forbidden: it would give rights that user '
+            f'{request.target.resource} "{request.name}" is forbidden: it would grant permissions that user '
             f'"{identity.user}" does not have, such as: {missing}'
         )

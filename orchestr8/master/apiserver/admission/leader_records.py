@@ -1,4 +1,4 @@
-"""Keep everybody but administrators from writing the ConfigMaps that tell the leader what to do."""
+"""Allow only administrators to write the ConfigMaps that control the leader's behaviour."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ def check_leader_records(request: AdmissionRequest) -> tuple[str, ...]:
     if target.namespace != KEY.namespace or target.kind.name != KEY.kind:
         return ()
     if request.name == KEY.name:
-        power = "it directs upgrades"
+        purpose = "it controls upgrades"
     elif request.name.startswith(PREFIX):
-        power = "it says with whose rights a git source is applied"
+        purpose = "it determines whose permissions are used to apply a git source"
     else:
         return ()
     if not is_admin(request.context.identity, request.view):
-        raise Forbidden(f'configmaps "{request.name}" is forbidden: {power}, which only administrators may')
+        raise Forbidden(f'configmaps "{request.name}" is forbidden: {purpose}, so only administrators may modify it')
     return ()

@@ -1,8 +1,8 @@
-"""Track which client manages which field of an object (metadata.managedFields); the rules are in api/apply.
+"""Track which client manages each field of an object (metadata.managedFields). The rules are in api/apply.
 
-Only fields that a client can set count: not the server's own metadata, and the status only for a write to /status. The
-client that creates an object also manages its defaults, but not what the cluster adds (an address, a service account);
-this is why the managers are recorded before a new object is completed.
+Only fields that a client can set are tracked: server-owned metadata is not, and the status only in a write to /status.
+The client that creates an object also manages its defaults, but not the values that the cluster adds (such as an IP
+address or a service account). Managers are therefore recorded before admission fills in a new object.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.versions.conversion import convert
 
-_CUSTOM_LAYOUTS = 256  # cached; a kind changes with its definition
+_CUSTOM_LAYOUTS = 256  # cache size; a kind changes whenever its definition does
 
 
 def with_creator(target: ResourceTarget, obj: Any, writer: FieldManager) -> Any:
-    """Return a new object with the client that sent it as manager, before admission."""
+    """Return a new object with its creator recorded as the field manager. Call this before admission."""
     if isinstance(target.kind, CustomKind):
-        entries = _entries_of_new(target.kind, obj, writer)
+        entries = _initial_entries(target.kind, obj, writer)
     else:
         entries = tuple(
             msgspec.structs.replace(entry, manager=writer.manager, api_version=writer.api_version, time=writer.now)
@@ -50,25 +50,25 @@ def with_creator(target: ResourceTarget, obj: Any, writer: FieldManager) -> Any:
 
 @cached_by_content
 def _entries_without_name(obj: Any) -> Entries:
-    """Return the managers of a new built-in object, which do not depend on who writes it and when.
+    """Return the entries for a new built-in object, without the writer and the time.
 
-    A name has no manager, and the pods of one template differ only in their names, so they share one result.
+    The name has no manager, and pods from one template differ only by name, so they share a cached result.
     """
-    return _entries_of_new(
+    return _initial_entries(
         kinds.by_class(type(obj)), obj, FieldManager(manager="", api_version="", now=dt.datetime.min)
     )
 
 
-def _entries_of_new(kind: Kind, obj: Any, writer: FieldManager) -> Entries:
+def _initial_entries(kind: Kind, obj: Any, writer: FieldManager) -> Entries:
     empty, new = (manageable_part(kind, codec.to_builtins(each), "") for each in (type(obj)(), apply_defaults(obj)))
     return managers.after_create(_layout_of(kind), empty, new, writer)
 
 
 def with_updater(target: ResourceTarget, old: Any, new: Any, proposed: Entries, writer: FieldManager) -> Any:
-    """Return the object that admission made of an update, with its managers.
+    """Return the admitted result of an update with its field managers.
 
-    ``proposed`` has the entries of the proposed object: as the client sent them or, for an apply, as ``apply_config``
-    made them.
+    ``proposed`` holds the entries of the proposed object, either as the client sent them or as ``apply_config``
+    computed them.
     """
     if writer.operation == "Apply":
         return _with_entries(old, new, proposed)
@@ -80,9 +80,9 @@ def with_updater(target: ResourceTarget, old: Any, new: Any, proposed: Entries, 
 
 
 def apply_config(target: ResourceTarget, old: Any, config: dict[str, Any], writer: FieldManager, force: bool) -> Any:
-    """Apply a configuration to ``old`` (None when there is no object yet), and record its managers, before admission.
+    """Apply a configuration to ``old`` (None if there is no object yet) and record the managers, before admission.
 
-    Raises BadRequest and Conflict.
+    Raises BadRequest or Conflict.
     """
     live = _settable(target, codec.to_builtins(old)) if old is not None else {}
     entries = old.metadata.managed_fields if old is not None else ()
@@ -101,10 +101,10 @@ def apply_config(target: ResourceTarget, old: Any, config: dict[str, Any], write
 async def resolve_other_versions(
     deps: ApiDeps, target: ResourceTarget, old: Any, new: Any, writer: FieldManager, force: bool
 ) -> Any:
-    """Update the managers that wrote in other versions of the kind, where a conversion webhook converts these.
+    """Update the managers that used other API versions, for a kind that has a conversion webhook.
 
-    Such managers name fields as their version does, so the change is examined in each of their versions. Raises
-    Conflict, as ``apply_config`` does, and HttpError.
+    Those managers record field paths in their own version, so the change is evaluated in each of those versions. Raises
+    Conflict, like ``apply_config``, or HttpError.
     """
     kind, entries = target.kind, new.metadata.managed_fields
     if new is old or not local_conversion.has_conversion_webhook(kind):
@@ -123,9 +123,9 @@ async def resolve_other_versions(
 def with_scaler(
     target: ResourceTarget, old: Any, new: Any, config: dict[str, Any], writer: FieldManager, force: bool
 ) -> Any:
-    """Return ``new``, whose number of replicas was written through /scale, with its managers.
+    """Return ``new``, whose replica count was written through /scale, with its field managers.
 
-    ``config`` has that number at its place in the workload. Raises Conflict, as ``apply_config`` does.
+    ``config`` holds the count at its path in the workload. Raises Conflict, like ``apply_config``.
     """
     if writer.operation == "Update":
         return with_updater(target, old, new, (), writer)
@@ -135,9 +135,9 @@ def with_scaler(
 
 
 def check_config(target: ResourceTarget, config: dict[str, Any]) -> None:
-    """Raise BadRequest unless a configuration is about the object in the URL and has only fields of its kind.
+    """Raise BadRequest unless the configuration matches the object in the URL and has no unknown fields.
 
-    This does not depend on fieldValidation.
+    This check ignores fieldValidation.
     """
     kind = target.requested_kind or target.kind
     obj, unknown = local_conversion.decode_object(kind, config)
@@ -152,7 +152,7 @@ def check_config(target: ResourceTarget, config: dict[str, Any]) -> None:
 
 
 def _with_entries(old: Any, new: Any, entries: Entries) -> Any:
-    """Return ``old`` when only the time of an entry has changed: applying the same again writes nothing."""
+    """Set the entries, but return ``old`` if only their timestamps changed, so that a repeated apply is a no-op."""
     if new is old and _without_times(entries) == _without_times(old.metadata.managed_fields):
         return old
     return with_metadata(new, managed_fields=entries)

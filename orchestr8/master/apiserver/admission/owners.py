@@ -1,4 +1,4 @@
-"""Store an owner reference once that a request names twice. Pure. Source: the answers of kube-apiserver."""
+"""Remove duplicate owner references. Pure. Source: observed behaviour of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _WARNING = (
 
 
 def with_distinct_owners(obj: Any) -> Admitted:
-    """Return the object with the first of equal references, and a warning if there were more."""
+    """Return the object without duplicate owner references, and a warning if there were any."""
     owners = obj.metadata.owner_references
     if len(owners) < 2 or len(counts := Counter(owners)) == len(owners):
         return Admitted(obj)

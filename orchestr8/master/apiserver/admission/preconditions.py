@@ -1,4 +1,4 @@
-"""Check that a body is about the object in the URL, and keep the fields that belong to the server."""
+"""Check that a body matches the object in the URL, and preserve the server-owned fields."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from orchestr8.store.view import View
 def check_preconditions(target: ResourceTarget, old: Object, new: Object) -> None:
     """Compare the body's name with the URL, and its uid and resourceVersion with the stored object.
 
-    Raises BadRequest and Conflict.
+    Raises BadRequest or Conflict.
     """
     meta = new.metadata
     check_name(target, new)
     prefix = f'Operation cannot be fulfilled on {target.resource} "{target.name}": '
     if meta.uid and meta.uid != old.metadata.uid:
-        raise Conflict(f"{prefix}the uid in the body ({meta.uid}) is not the object's ({old.metadata.uid})")
+        raise Conflict(f"{prefix}the uid in the body ({meta.uid}) does not match the object's uid ({old.metadata.uid})")
     if meta.resource_version and meta.resource_version != old.metadata.resource_version:
         raise Conflict(
             f"{prefix}the object has been modified; please apply your changes to the latest version and try again"
@@ -42,13 +42,13 @@ def check_name(target: ResourceTarget, obj: Object) -> None:
 
 
 def check_deletable(target: ResourceTarget) -> None:
-    """Raise Forbidden for a namespace that the system needs."""
+    """Raise Forbidden for a system namespace."""
     if target.kind.cls is Namespace and target.name in NAMESPACES:
         raise Forbidden(f'namespaces "{target.name}" is forbidden: this namespace may not be deleted')
 
 
 def check_not_terminating(view: View, target: ResourceTarget) -> None:
-    """Refuse a new object whose namespace, or whose custom kind, is being deleted.
+    """Reject a new object whose namespace or custom resource definition is being deleted.
 
     The write itself checks that the namespace exists.
     """
@@ -77,22 +77,22 @@ def with_request_namespace(target: ResourceTarget, obj: Any) -> Any:
 
 
 def keep_server_fields(target: ResourceTarget, old: Any, new: Any) -> Any:
-    """Return ``new`` with the server's fields of ``old``."""
-    was = old.metadata
+    """Return ``new`` with the server-owned fields of ``old``."""
+    old_meta = old.metadata
     new = with_metadata(
         new,
-        name=was.name,
-        uid=was.uid,
-        generate_name=was.generate_name,
-        creation_timestamp=was.creation_timestamp,
-        deletion_timestamp=was.deletion_timestamp,
-        deletion_grace_period_seconds=was.deletion_grace_period_seconds,
-        generation=was.generation,
-        resource_version=was.resource_version,
-        managed_fields=was.managed_fields,
+        name=old_meta.name,
+        uid=old_meta.uid,
+        generate_name=old_meta.generate_name,
+        creation_timestamp=old_meta.creation_timestamp,
+        deletion_timestamp=old_meta.deletion_timestamp,
+        deletion_grace_period_seconds=old_meta.deletion_grace_period_seconds,
+        generation=old_meta.generation,
+        resource_version=old_meta.resource_version,
+        managed_fields=old_meta.managed_fields,
         self_link=None,
     )
-    # A namespace's finalizers are only changed through /finalize, and a signing request never changes.
+    # A namespace's finalizers can only be changed through /finalize, and a signing request's spec is immutable.
     if isinstance(new, Namespace | CertificateSigningRequest):
         new = msgspec.structs.replace(new, spec=old.spec)
     return with_status(new, old.status) if target.kind.subresource("status") is not None else new

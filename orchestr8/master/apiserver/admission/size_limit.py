@@ -1,4 +1,4 @@
-"""Hold objects to the size that the store keeps of their kind."""
+"""Enforce the maximum stored size of an object, which depends on its kind."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from orchestr8.api.config import ConfigMap, Secret
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import Cause
 
-_LARGE = ConfigMap | Secret
-_COMPLETION_BYTES = 4 * limits.KIB  # left for what admission adds to a new object
+_LARGE_KINDS = ConfigMap | Secret
+_HEADROOM_BYTES = 4 * limits.KIB  # reserved for fields that admission adds to a new object
 
 
 def too_large(obj: Object, size_bytes: int) -> tuple[Cause, ...]:
-    """Return the error for an object above its limit, which names the longest field."""
+    """Return an error that names the largest field if the object exceeds its size limit."""
     if size_bytes <= _limit_bytes(obj):
         return ()
     fields = codec.field_sizes(obj)
     field = max(fields, key=lambda name: fields[name])
-    message = f"Too long: the object has {size_bytes} bytes, at most {_limit_bytes(obj)} are kept"
+    message = f"Too long: the object is {size_bytes} bytes, but the limit is {_limit_bytes(obj)}"
     content_bytes = codec.size(with_metadata(obj, managed_fields=()))
     if content_bytes <= _limit_bytes(obj):
-        message += f"; {size_bytes - content_bytes} of them are metadata.managedFields: split the object"
+        message += f"; metadata.managedFields accounts for {size_bytes - content_bytes} bytes: split the object"
     return (Cause(field, message, "FieldValueTooLong"),)
 
 
 def without_oversized_managers(obj: Any) -> Any:
-    """Drop metadata.managedFields of an object that has no room for them: they repeat each of its keys.
+    """Drop metadata.managedFields, which repeats every key, if the object would otherwise be too large.
 
-    Kubernetes does the same for every write but a server-side apply, which depends on them.
+    Kubernetes does the same for every write except a server-side apply, which depends on the field.
     """
-    fits = codec.size(obj) + _COMPLETION_BYTES <= _limit_bytes(obj)
+    fits = codec.size(obj) + _HEADROOM_BYTES <= _limit_bytes(obj)
     return obj if fits else with_metadata(obj, managed_fields=())
 
 
 def _limit_bytes(obj: Object) -> int:
-    return limits.OBJECT_BYTES_DATA if isinstance(obj, _LARGE) else limits.OBJECT_BYTES
+    return limits.OBJECT_BYTES_DATA if isinstance(obj, _LARGE_KINDS) else limits.OBJECT_BYTES

@@ -1,7 +1,9 @@
-"""Decide what a write to ``/status`` changes besides the status. Pure.
+"""Decide which metadata a write to ``/status`` may change. Pure.
 
-Kubernetes' older kinds take labels and annotations from it, and controllers rely on that; its newer kinds and custom
-ones take none. Source: the answers of kube-apiserver (tests/kubernetes/test_status_updates.py).
+Older Kubernetes kinds accept labels and annotations in a status update, and controllers rely on that. Newer and custom
+kinds do not.
+
+Source: observed behaviour of kube-apiserver (tests/kubernetes/test_status_updates.py).
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ from typing import Any
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import with_metadata
 
-_STATUS_ALONE = frozenset(
+_STATUS_ONLY_KINDS = frozenset(
     {
         "APIService",
         "DeviceTaintRule",
@@ -27,8 +29,8 @@ _STATUS_ALONE = frozenset(
 
 
 def with_metadata_of_status_update(old: Any, new: Any) -> Any:
-    """Return ``old`` with the labels and annotations that its kind takes from ``new``."""
-    if isinstance(old, CustomObject) or old.kind in _STATUS_ALONE:
+    """Return ``old`` with the labels and annotations from ``new`` that its kind accepts."""
+    if isinstance(old, CustomObject) or old.kind in _STATUS_ONLY_KINDS:
         return old
     labels = (old if old.kind == "Deployment" else new).metadata.labels
     return with_metadata(old, labels=labels, annotations=new.metadata.annotations)

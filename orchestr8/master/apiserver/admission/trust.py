@@ -1,4 +1,4 @@
-"""Check ClusterTrustBundles and PodCertificateRequests: their certificates, and who may speak for a signer.
+"""Admission of ClusterTrustBundles and PodCertificateRequests: their certificates and signer permissions.
 
 Source: Kubernetes, "Certificates and Certificate Signing Requests" (authorization).
 """
@@ -21,20 +21,20 @@ _CLOCK_SKEW = dt.timedelta(minutes=5)
 
 
 def check_trust(request: AdmissionRequest) -> tuple[str, ...]:
-    """Raise Invalid for certificates and keys that do not fit, and Forbidden for a writer who is not the signer."""
+    """Raise Invalid for bad certificates or keys, and Forbidden if the user may not act for the signer."""
     old, new = request.old, request.new
     if isinstance(new, ClusterTrustBundle) and request.spec_changed:
         if new.spec.signer_name:
-            _check_right(request, "attest", new.spec.signer_name)
-        with _reported_at(request, "spec.trustBundle"):
+            _check_permission(request, "attest", new.spec.signer_name)
+        with _as_field_error(request, "spec.trustBundle"):
             pod_certificates.check_trust_bundle(new.spec.trust_bundle)
     elif isinstance(new, PodCertificateRequest):
         if old is None:
-            with _reported_at(request, "spec.stubPKCS10Request"):
+            with _as_field_error(request, "spec.stubPKCS10Request"):
                 pod_certificates.requested_key(new.spec.stub_pkcs10_request)
         elif new.status != old.status:
-            _check_right(request, "sign", new.spec.signer_name)
-            with _reported_at(request, "status.certificateChain"):
+            _check_permission(request, "sign", new.spec.signer_name)
+            with _as_field_error(request, "status.certificateChain"):
                 _check_issued(new, request.context.now)
     return ()
 
@@ -45,12 +45,12 @@ def _check_issued(request: PodCertificateRequest, now: dt.datetime) -> None:
         return
     start, end = pod_certificates.issued_period(status.certificate_chain, request.spec.stub_pkcs10_request)
     if (start, end) != (status.not_before, status.not_after):
-        raise BadRequest("status.notBefore and status.notAfter must be those of the first certificate")
+        raise BadRequest("status.notBefore and status.notAfter must match the first certificate")
     if abs(start - now) > _CLOCK_SKEW:
-        raise BadRequest("the first certificate must begin within 5 minutes of the present")
+        raise BadRequest("the first certificate's notBefore must be within 5 minutes of the current time")
 
 
-def _check_right(request: AdmissionRequest, verb: str, signer: str) -> None:
+def _check_permission(request: AdmissionRequest, verb: str, signer: str) -> None:
     if not may_use_signer(verb, signer, request.context.identity, request.view):
         raise Forbidden(
             f'{request.target.resource} "{request.name}" is forbidden: user not permitted to {verb} for signerName'
@@ -59,8 +59,8 @@ def _check_right(request: AdmissionRequest, verb: str, signer: str) -> None:
 
 
 @contextmanager
-def _reported_at(request: AdmissionRequest, path: str) -> Iterator[None]:
-    """Turn BadRequest into Invalid for one field."""
+def _as_field_error(request: AdmissionRequest, path: str) -> Iterator[None]:
+    """Convert a BadRequest into an Invalid error for the field ``path``."""
     try:
         yield
     except BadRequest as error:

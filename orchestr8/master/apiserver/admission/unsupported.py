@@ -1,8 +1,9 @@
-"""Tell the client of fields that are not carried out (api/unsupported_fields.py).
+"""Warn about or reject fields that orchestr8 does not implement (api/unsupported_fields.py).
 
-Kubernetes' API takes them, and its nodes refuse what they cannot do. So they cause warnings here. Those that keep an
-object from working are refused in a hardened cluster, and while the version before this one takes part: it relies on
-the API's refusal, and would run a pod without its isolation or give an empty folder for a snapshot.
+In Kubernetes the API accepts such fields and the node rejects what it cannot do, so by default they only cause
+warnings. Fields that would prevent the object from working are rejected in a hardened cluster, and also while the
+previous version is present. That version relies on the API to reject them: it would run a pod without its isolation, or
+supply an empty directory in place of a snapshot.
 """
 
 from __future__ import annotations
@@ -31,25 +32,25 @@ _CLAIMS_TOO_EARLY = Cause(
 
 
 def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
-    """Return a warning for each such field of a new or changed spec. Raises Invalid."""
+    """Return a warning for each unsupported field in a new or changed spec. Raises Invalid."""
     if find_misread(request.new) and has_previous_version(request.view):
-        _refuse_new_errors(request, find_misread)
+        _reject_new_errors(request, find_misread)
     if not request.spec_changed or request.target.subresource not in ("", "ephemeralcontainers"):
         return ()
     if request.view.level < kinds.LEVEL and _changes_claims(request):
         raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
-    warnings, obstacles = find_unsupported(request.new)
-    if obstacles and refuses_unsupported(request.view):
-        _refuse_new_errors(request, lambda obj: find_unsupported(obj)[1])
-    return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in obstacles))
+    warnings, errors = find_unsupported(request.new)
+    if errors and refuses_unsupported(request.view):
+        _reject_new_errors(request, lambda obj: find_unsupported(obj)[1])
+    return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in errors))
 
 
-def _refuse_new_errors(request: AdmissionRequest, check: Callable[[Object], tuple[Cause, ...]]) -> None:
+def _reject_new_errors(request: AdmissionRequest, check: Callable[[Object], tuple[Cause, ...]]) -> None:
     stored = () if request.old is None else (request.old, apply_defaults(request.old))
     raise_invalid(request.target, request.name, new_errors(check, request.new, stored))
 
 
 def _changes_claims(request: AdmissionRequest) -> bool:
-    """Return whether the write gives pods device claims that the stored object does not have."""
+    """Return whether the write adds device claims that the stored object does not have."""
     spec, stored = request.pod_spec, msgspec.structs.replace(request, new=request.old).pod_spec
     return spec is not None and not set(spec.resource_claims) <= set(stored.resource_claims if stored else ())

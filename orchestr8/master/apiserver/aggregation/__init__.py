@@ -1,12 +1,12 @@
-"""Serve the groups of the API that other servers add by an APIService, such as metrics-server and KEDA.
+"""API aggregation: groups that other servers, such as metrics-server and KEDA, add with an APIService.
 
-| file | question |
+| file | purpose |
 |---|---|
-| handler.py | which requests are passed on, and what does discovery show of them: read this first |
-| requests.py | which servers are there, what right does a request need, and how is its user named to the server |
-| client.py | how does a request reach the server |
-| documents.py | what do a server's discovery documents become in ours |
-| availability.py | is a server available |
+| handler.py | forwarding requests and extending discovery; read this first |
+| requests.py | the registered servers, required permissions and identity headers |
+| client.py | sending requests to a server |
+| documents.py | converting a server's discovery documents |
+| availability.py | health checks and the Available condition |
 
 Source: Kubernetes, "Kubernetes API Aggregation Layer" and "Configure the Aggregation Layer".
 """

@@ -1,7 +1,7 @@
-"""Find out whether aggregated API servers are available while this master leads, and write their condition.
+"""Check aggregated API servers from the leader, and maintain their Available condition.
 
-The Service and its endpoints are looked at every second, but only while there is such a server. The server itself is
-asked for its discovery document when they have changed, and again from time to time. Reasons are Kubernetes'.
+While such a server is registered, its Service and endpoints are checked every second. Its discovery document is fetched
+when those change, and periodically. The condition reasons are the same as in Kubernetes.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, UpdateStatus
 from orchestr8.store.view import View
 
-_LOOK_SECONDS = 1.0
-_AVAILABLE_SECONDS = 30.0  # between two questions to a server that has answered
+_POLL_SECONDS = 1.0
+_AVAILABLE_SECONDS = 30.0  # probe interval for a healthy server
 _FAILING_SECONDS = 3.0
-_ANSWER_SECONDS = 5.0
-_TRIES = 3  # one lost connection must not take the group away from all clients
+_TIMEOUT_SECONDS = 5.0
+_ATTEMPTS = 3  # a single lost connection must not make the group unavailable to all clients
 
 
 class Availability(NamedTuple):
-    """Hold the words of the condition Available."""
+    """Fields of the Available condition."""
 
     status: str
     reason: str
@@ -46,11 +46,11 @@ _PASSED = Availability("True", "Passed", "all checks passed")
 
 
 async def check_availability(leadership: TransactionProposer, deps: ApiDeps, client: ExtensionClient) -> None:
-    """Keep the conditions true during one term of leadership, until cancelled."""
+    """Keep the conditions up to date for one leadership term, until cancelled."""
     watched: set[tuple[str, str]] = set()
 
-    async def follow(key: tuple[str, str]) -> None:
-        await _follow(leadership, deps, client, key)
+    async def monitor(key: tuple[str, str]) -> None:
+        await _monitor(leadership, deps, client, key)
         watched.remove(key)
 
     async with trio.open_nursery() as nursery:
@@ -58,63 +58,65 @@ async def check_availability(leadership: TransactionProposer, deps: ApiDeps, cli
             view = deps.store.view()
             for key in sorted(remote_services(view).keys() - watched):
                 watched.add(key)
-                nursery.start_soon(follow, key)
+                nursery.start_soon(monitor, key)
             with suppress(Expired):
                 async with deps.store.watch(view.revision, Key("APIService", "", "")) as changes:
                     await anext(changes)
 
 
-async def _follow(
+async def _monitor(
     leadership: TransactionProposer, deps: ApiDeps, client: ExtensionClient, key: tuple[str, str]
 ) -> None:
-    """Check one APIService until it is gone."""
-    asked_with, ask_at, answer = None, 0.0, _PASSED
+    """Monitor one APIService until it is deleted."""
+    probed_spec, next_probe_at, result = None, 0.0, _PASSED
     while (api_service := remote_services(deps.store.view()).get(key)) is not None:
-        found = service_problem(deps.store.view(), api_service)
-        if found is not None:
-            asked_with = None
-        elif asked_with != api_service.spec or ask_at <= trio.current_time():
-            asked_with, answer = api_service.spec, await _ask(client, api_service)
-            ask_at = trio.current_time() + (_AVAILABLE_SECONDS if answer == _PASSED else _FAILING_SECONDS)
+        problem = service_problem(deps.store.view(), api_service)
+        if problem is not None:
+            probed_spec = None
+        elif probed_spec != api_service.spec or next_probe_at <= trio.current_time():
+            probed_spec, result = api_service.spec, await _probe(client, api_service)
+            next_probe_at = trio.current_time() + (_AVAILABLE_SECONDS if result == _PASSED else _FAILING_SECONDS)
         now = deps.clock.now()
-        checked = with_availability(api_service, *(found or answer), now)
+        checked = with_availability(api_service, *(problem or result), now)
         if checked != api_service:
             try:
                 plan = Plan((UpdateStatus(checked),))
                 for txn in transactions(deps.store.view(), key_of(api_service), plan, now, deps.names):
                     await leadership.propose(txn)
             except Orchestr8Error as error:
-                get_logger().debug("availability overtaken", name=api_service.metadata.name, code=error.code)
-        await trio.sleep(_LOOK_SECONDS)
+                get_logger().debug(
+                    "cannot update the availability; will retry", name=api_service.metadata.name, code=error.code
+                )
+        await trio.sleep(_POLL_SECONDS)
 
 
 def service_problem(view: View, api_service: APIService) -> Availability | None:
-    """Return why the server's Service leads nowhere, or None."""
+    """Return why the server's Service has no usable backend, or None."""
     reference = api_service.spec.service
     assert reference is not None
     name, namespace = reference.name or "", reference.namespace or ""
-    service, called = view.get(Service, namespace, name), f'service/{name} in "{namespace}"'
+    service, label = view.get(Service, namespace, name), f'service/{name} in "{namespace}"'
     if service is None:
-        return Availability("False", "ServiceNotFound", f"{called} is not present")
+        return Availability("False", "ServiceNotFound", f"{label} is not present")
     if service.spec.type == "ExternalName":
         return None
     port = next((each.name or "" for each in service.spec.ports if each.port == reference.port), None)
     if port is None:
-        return Availability("False", "ServicePortError", f"{called} is not listening on port {reference.port}")
+        return Availability("False", "ServicePortError", f"{label} is not listening on port {reference.port}")
     if not any(each.metadata.labels.get(SERVICE_NAME) == name for each in view.list(EndpointSlice, namespace)):
-        return Availability("False", "EndpointsNotFound", f"cannot find endpointslices for {called}")
+        return Availability("False", "EndpointsNotFound", f"cannot find endpointslices for {label}")
     if not any(ready_endpoints(view, service, (port,))):
-        message = f'endpointslices for {called} have no addresses with port name "{port}"'
+        message = f'endpointslices for {label} have no addresses with port name "{port}"'
         return Availability("False", "MissingEndpoints", message)
     return None
 
 
-async def _ask(client: ExtensionClient, api_service: APIService) -> Availability:
+async def _probe(client: ExtensionClient, api_service: APIService) -> Availability:
     service, path = api_service.spec.service, "/apis/{}/{}".format(*group_version(api_service))
     assert service is not None
     failure = "context deadline exceeded"
-    for _ in range(_TRIES):
-        with trio.move_on_after(_ANSWER_SECONDS):
+    for _ in range(_ATTEMPTS):
+        with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
                 await client.get(api_service.metadata.name, path, AGGREGATOR)
                 return _PASSED

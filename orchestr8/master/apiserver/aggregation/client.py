@@ -1,6 +1,6 @@
-"""Send requests to aggregated API servers: over TLS with the front proxy's certificate, in the name of a user.
+"""Send requests to aggregated API servers on behalf of a user, over TLS with the front proxy certificate.
 
-A server that is a pod is reached through its worker, as webhooks are (pod_connections.py).
+A server that runs in a pod is reached through its worker, like a webhook (pod_connections.py).
 """
 
 from __future__ import annotations
@@ -30,38 +30,39 @@ from orchestr8.pki import front_proxy, tls_contexts
 from orchestr8.pki.ca import Authority
 from orchestr8.pki.files import TlsIdentity
 
-# Who asks for discovery documents; servers know Kubernetes' aggregator by this name.
+# The identity used to fetch discovery documents. Servers know the Kubernetes aggregator by this name.
 AGGREGATOR = Identity("system:kube-aggregator", ("system:masters",))
-# Of one master to one APIService. Each takes a stream to the server's worker, and logs and exec need some too.
+# Limits per master and APIService. Each request uses a stream to the server's worker, and logs and exec need streams
+# too.
 REQUESTS_AT_ONCE = 16
-WATCHES_AT_ONCE = 160  # with WebSockets: three for each of 50 nodes, and some for controllers
+WATCHES_AT_ONCE = 160  # includes WebSockets: three for each of 50 nodes, plus some for controllers
 assert REQUESTS_AT_ONCE + WATCHES_AT_ONCE < limits.RPC_STREAMS_PER_CONNECTION
-_ANSWER_SECONDS = 60.0  # Kubernetes' time for a request
-_OWN_ANSWER_BYTES = 16 * limits.MIB  # prometheus-adapter lists every metric as a resource
+_TIMEOUT_SECONDS = 60.0  # Kubernetes' request timeout
+_MAX_RESPONSE_BYTES = 16 * limits.MIB  # prometheus-adapter lists every metric as a resource
 _CACHED_CONTEXTS = 32
 
 
 class ExtensionClient:
-    """Call aggregated API servers from one master."""
+    """One master's client for aggregated API servers."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
         self._limiters: WeakValueDictionary[tuple[str, bool], trio.CapacityLimiter] = WeakValueDictionary()
 
-    async def pass_on(self, api_service: APIService, request: Request, relay: Relay, *, watch: bool) -> None:
-        """Pass on a client's request. Its own credentials and X-Remote headers are left out.
+    async def forward(self, api_service: APIService, request: Request, relay: Relay, *, watch: bool) -> None:
+        """Forward a client's request, without its credentials or X-Remote headers.
 
-        Raises ClientGone, BadRequest, TooManyRequests and HttpError 503.
+        Raises ClientGone, BadRequest, TooManyRequests or HttpError 503.
         """
         target = quote_path(request.path) + (f"?{request.query.raw}" if request.query.raw else "")
         headers = (*pod_request_headers(request, _host(api_service)), *identity_headers(request.identity))
         await self._exchange(api_service, _head(request.method, target, headers), request.body, relay, watch=watch)
 
     async def get(self, name: str, target: str, identity: Identity) -> bytes:
-        """Return the JSON that the server of the APIService ``name`` answers. Raises Orchestr8Error for any failure."""
+        """Return the JSON response from the server of the APIService ``name``. Raises Orchestr8Error on any failure."""
         api_service = self._deps.store.view().get(APIService, "", name)
         if api_service is None or api_service.spec.service is None:
-            raise unavailable(f"APIService {name} names no service")
+            raise unavailable(f"APIService {name} has no service")
         status, body = 0, bytearray()
 
         async def begin(code: int, headers: Headers) -> None:
@@ -70,14 +71,14 @@ class ExtensionClient:
 
         async def collect(data: bytes) -> None:
             body.extend(data)
-            if len(body) > _OWN_ANSWER_BYTES:
-                raise unavailable(f"the answer has more than {_OWN_ANSWER_BYTES} bytes")
+            if len(body) > _MAX_RESPONSE_BYTES:
+                raise unavailable(f"the response is larger than {_MAX_RESPONSE_BYTES} bytes")
 
         headers = (("host", _host(api_service)), ("accept", "application/json"), ("connection", "close"))
         head = _head("GET", target, (*headers, *identity_headers(identity)))
         await self._exchange(api_service, head, b"", Relay(begin, collect), watch=False)
         if not 200 <= status < 300:
-            raise HttpError(status, "", f"bad status {status}{_message_in(bytes(body))}")
+            raise HttpError(status, "", f"bad status {status}{_status_message(bytes(body))}")
         return bytes(body)
 
     async def _exchange(
@@ -86,10 +87,10 @@ class ExtensionClient:
         spec, name = api_service.spec, api_service.metadata.name
         service = spec.service
         assert service is not None
-        most = WATCHES_AT_ONCE if watch else REQUESTS_AT_ONCE
-        limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(most))
+        limit = WATCHES_AT_ONCE if watch else REQUESTS_AT_ONCE
+        limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(limit))
         if watch and not limiter.available_tokens:
-            raise TooManyRequests(f"this master passes on {most} watches and WebSockets to {name} at most: close some")
+            raise TooManyRequests(f"this master forwards at most {limit} watches and WebSockets to {name}: close some")
         try:
             tls = _tls(
                 _identity(self._deps.trust.authorities.server), spec.ca_bundle, bool(spec.insecure_skip_tls_verify)
@@ -98,13 +99,13 @@ class ExtensionClient:
                 opening = connect_to_service(self._deps, service.namespace or "", service.name or "", service.port or 0)
                 async with limiter, opening as plain:
                     stream = await start_tls(plain, tls, _host(api_service))
-                    scope.relative_deadline = math.inf if watch else _ANSWER_SECONDS
+                    scope.relative_deadline = math.inf if watch else _TIMEOUT_SECONDS
                     await exchange(stream, head, body, relay, None)
         except trio.TooSlowError as error:
             raise unavailable("error trying to reach service: context deadline exceeded") from error
         except Orchestr8Error as error:
             raise unavailable(f"error trying to reach service: {error.message}") from error
-        # A ValueError comes from a CA bundle that cannot be read.
+        # ValueError means that the CA bundle is invalid.
         except (OSError, ValueError, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
             reason = str(error.__cause__ or error) or type(error).__name__
             raise unavailable(f"error trying to reach service: {reason}") from error
@@ -121,7 +122,7 @@ def _tls(identity: TlsIdentity, ca_bundle: bytes | None, insecure: bool) -> ssl.
         context = unverified_tls()
     else:
         context = ssl.create_default_context(cadata=ca_bundle.decode("ascii") if ca_bundle else None)
-        # As Go does: any certificate of the bundle is trusted, and none needs the extensions that RFC 5280 asks for.
+        # Match Go: trust any certificate in the bundle, and do not require the extensions that RFC 5280 specifies.
         context.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN
     tls_contexts.reload(context, identity)
     return context
@@ -138,11 +139,11 @@ def _head(method: str, target: str, headers: Iterable[tuple[str, str]]) -> h11.R
         encoded = [(name.encode(), value.encode()) for name, value in headers]
         return h11.Request(method=method, target=target, headers=encoded)
     except h11.LocalProtocolError as error:
-        raise BadRequest(f"the request or its user's name cannot be written in HTTP headers: {error}") from error
+        raise BadRequest(f"the request or the user name cannot be encoded in HTTP headers: {error}") from error
 
 
-def _message_in(body: bytes) -> str:
-    """Return the words of a Status after a colon, or ""."""
+def _status_message(body: bytes) -> str:
+    """Return ": " followed by the message of a Status body, or "" if there is none."""
     try:
         message = msgspec.json.decode(body, type=Status).message
     except (msgspec.MsgspecError, UnicodeDecodeError):

@@ -1,4 +1,4 @@
-"""Convert the discovery documents of an aggregated API server to its part of ours. Pure."""
+"""Convert an aggregated API server's discovery documents into entries for ours. Pure."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from orchestr8.api.custom.kind import version_sort_key
 
 @dataclass(frozen=True, slots=True, eq=False)
 class RemoteVersion:
-    """Hold what is known of one group and version. It equals only itself, so that it can be part of a cache's key.
+    """Discovery data of one group version. Compared by identity, so that it can be part of a cache key.
 
-    ``discovery`` is its entry in the aggregated document; ``openapi_hash`` is None without an OpenAPI document.
+    ``discovery`` is its entry in the aggregated discovery document. ``openapi_hash`` is None if it has no OpenAPI
+    document.
     """
 
     group: str
@@ -54,7 +55,7 @@ class _OpenApiIndex(msgspec.Struct):
 
 
 def by_preference(api_services: Iterable[APIService]) -> list[APIService]:
-    """Sort groups by the highest priority that one of their versions gives them, and versions by their own."""
+    """Sort groups by the highest group priority among their versions, and versions by their version priority."""
     ordered = sorted(
         api_services, key=lambda each: (-each.spec.version_priority, version_sort_key(each.spec.version or ""))
     )
@@ -65,7 +66,7 @@ def by_preference(api_services: Iterable[APIService]) -> list[APIService]:
 
 
 def remote_version(group: str, version: str, resource_list: bytes, openapi_index: bytes) -> RemoteVersion:
-    """Read a server's documents. Without a readable list of resources the version is stale, and clients say so."""
+    """Parse a server's documents. If the resource list is invalid, mark the version as stale, which clients report."""
     try:
         listed = msgspec.json.decode(resource_list, type=_ResourceList).resources or []
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -75,7 +76,7 @@ def remote_version(group: str, version: str, resource_list: bytes, openapi_index
 
 
 def _resources(group: str, version: str, listed: list[_Resource]) -> list[dict[str, Any]]:
-    """Put subresources below their resources. Metrics adapters list ``pods/requests`` without ``pods``."""
+    """Nest subresources under their resources. Metrics adapters list ``pods/requests`` without ``pods``."""
     resources: dict[str, dict[str, Any]] = {}
     for each in listed:
         name, _, subresource = each.name.partition("/")
@@ -83,8 +84,8 @@ def _resources(group: str, version: str, listed: list[_Resource]) -> list[dict[s
         bare = {"resource": name, "singularResource": "", "scope": "Namespaced" if each.namespaced else "Cluster"}
         entry = resources.setdefault(name, {**bare, "responseKind": dict.fromkeys(kind, ""), "verbs": []})
         if subresource:
-            below = {"subresource": subresource, "responseKind": kind, "verbs": each.verbs or []}
-            entry.setdefault("subresources", []).append(below)
+            sub_entry = {"subresource": subresource, "responseKind": kind, "verbs": each.verbs or []}
+            entry.setdefault("subresources", []).append(sub_entry)
         else:
             entry |= {"responseKind": kind, "singularResource": each.singular_name, "verbs": each.verbs or []}
             entry |= {"shortNames": each.short_names or [], "categories": each.categories or []}

@@ -1,7 +1,7 @@
-"""Pass requests for aggregated groups on to their servers, and add those groups to the discovery documents.
+"""Forward requests for aggregated groups to their servers, and add those groups to the discovery documents.
 
-A request is authorized here before it leaves; the server asks again by a SubjectAccessReview. Servers are asked for
-their discovery documents when a client needs them, and their answers are kept for a short while.
+A request is authorized here before it is forwarded, and the server checks it again with a SubjectAccessReview.
+Discovery documents are fetched on demand and cached briefly.
 """
 
 from __future__ import annotations
@@ -28,58 +28,58 @@ from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.controllers.api_services import group_version
 
-_DISCOVERY_SECONDS = 3.0  # so long a silent server holds up a client's discovery
+_DISCOVERY_SECONDS = 3.0  # the longest that an unresponsive server can delay a client's discovery
 _CURRENT_SECONDS = 60.0
 _STALE_SECONDS = 10.0
 
 
 @dataclass(slots=True)
 class _Discovered:
-    """Hold what the server of ``api_service`` said, until ``expires_at``."""
+    """Cached discovery data from the server of ``api_service``, valid until ``expires_at``."""
 
     api_service: APIService
     version: RemoteVersion
     expires_at: float = float("-inf")
-    asking: trio.Lock = field(default_factory=trio.Lock)
+    refresh_lock: trio.Lock = field(default_factory=trio.Lock)
 
 
 class Aggregator:
-    """Answer the requests of one master that concern aggregated API servers."""
+    """One master's handler for requests that involve aggregated API servers."""
 
     def __init__(self, deps: ApiDeps, catalog: KindCatalog) -> None:
         self._deps = deps
         self._catalog = catalog
         self._client = ExtensionClient(deps)
-        self._discovered: dict[str, _Discovered] = {}  # by the APIService's name
+        self._discovered: dict[str, _Discovered] = {}  # keyed by APIService name
 
     def concerns(self, request: Request) -> bool:
-        """Return whether the request is for such a server, or for a document that lists its group."""
-        # A request to a copy of the state must not reach a server that would carry it out.
+        """Return whether the request is for an aggregated server, or for a document that lists its group."""
+        # A request against a copy of the state (what-if) must not reach a server that would execute it.
         if not request.path.startswith(("/apis", "/openapi/v3")) or self._deps.real is not None:
             return False
         remote = remote_services(self._deps.store.view())
-        return bool(remote) and (_server_of(request, remote) is not None or _is_listing(request, remote))
+        return bool(remote) and (_find_server(request, remote) is not None or _is_listing(request, remote))
 
     async def answer(self, request: Request) -> Response | RelayedResponse:
-        """Return the response to an authenticated request that ``concerns`` has accepted.
+        """Handle an authenticated request for which ``concerns`` returned True.
 
-        Raises Forbidden, BadRequest, NotFound, and HttpError 503 for a server that is not available.
+        Raises Forbidden, BadRequest, NotFound, or HttpError 503 if the server is unavailable.
         """
         view, needed = self._deps.store.view(), attributes(request)
         authorization.check(request.identity, needed, view)
-        api_service = _server_of(request, remote_services(view))
+        api_service = _find_server(request, remote_services(view))
         if api_service is None:
             versions = await self._remote_versions()
             listing = discover(request, self._catalog.served(self._deps.store.view()), versions)
-            if listing is None:  # the APIService was removed while the request waited
+            if listing is None:  # the APIService was deleted while the request was waiting
                 raise unavailable("service unavailable")
             return listing
         if not has_condition(api_service, AVAILABLE):
             raise unavailable(
-                f"service unavailable: `kubectl describe apiservice {api_service.metadata.name}` says why"
+                f"service unavailable: run `kubectl describe apiservice {api_service.metadata.name}` for details"
             )
-        lasts = asks_to_switch(request) or needed.verb == "watch" or request.query.flag("follow")
-        return RelayedResponse(partial(self._client.pass_on, api_service, request, watch=lasts))
+        is_long_running = asks_to_switch(request) or needed.verb == "watch" or request.query.flag("follow")
+        return RelayedResponse(partial(self._client.forward, api_service, request, watch=is_long_running))
 
     async def _remote_versions(self) -> tuple[RemoteVersion, ...]:
         known, self._discovered = self._discovered, {}
@@ -97,7 +97,7 @@ class Aggregator:
 
     async def _refresh(self, entry: _Discovered) -> None:
         name, (group, version) = entry.api_service.metadata.name, group_version(entry.api_service)
-        async with entry.asking:
+        async with entry.refresh_lock:
             if entry.expires_at > trio.current_time():
                 return
             resources = openapi_index = b""
@@ -108,10 +108,10 @@ class Aggregator:
             entry.expires_at = trio.current_time() + (_CURRENT_SECONDS if entry.version.is_current else _STALE_SECONDS)
 
 
-def _server_of(request: Request, remote: Mapping[tuple[str, str], APIService]) -> APIService | None:
+def _find_server(request: Request, remote: Mapping[tuple[str, str], APIService]) -> APIService | None:
     match request.path.split("/"):
         case ["", "apis", group, version, *rest] | ["", "openapi", "v3", "apis", group, version, *rest]:
-            # A server that cleans its paths would serve another resource than the one that was authorized.
+            # A server that normalises paths would serve a different resource from the one that was authorized.
             return None if ".." in rest or "." in rest or "" in rest[:-1] else remote.get((group, version))
     return None
 

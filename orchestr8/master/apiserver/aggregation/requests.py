@@ -1,4 +1,4 @@
-"""Find the server of a request, the right that the request needs, and the headers that name its user. Pure."""
+"""Registered aggregated servers, the permission that a request needs, and its identity headers. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH
 
 
 def remote_services(view: View) -> Mapping[tuple[str, str], APIService]:
-    """Return the APIServices that have a server behind a Service, by group and version."""
+    """Return the APIServices that are backed by a Service, keyed by group and version."""
     return view.derived(_KINDS, _remote_services)
 
 
@@ -27,13 +27,13 @@ def _remote_services(view: View) -> Mapping[tuple[str, str], APIService]:
 
 
 def attributes(request: Request) -> Attributes:
-    """Describe a request for the access rules by its path alone, as the server will. Raises BadRequest."""
+    """Derive a request's authorization attributes from its path, as the server will. Raises BadRequest."""
     parts = [part for part in request.path.split("/") if part]
     verb = _VERBS.get(request.method, request.method.lower())
     if parts[0] != "apis" or len(parts) < 4:
         return Attributes(verb="get" if verb == "get" else request.method.lower(), path=request.path)
     rest, namespace = parts[3:], ""
-    if rest[0] in ("watch", "proxy") and len(rest) > 1:  # the old spelling of these verbs
+    if rest[0] in ("watch", "proxy") and len(rest) > 1:  # legacy path form of these verbs
         verb, rest = rest[0], rest[1:]
     if rest[0] == "namespaces" and len(rest) > 1:
         namespace = rest[1]
@@ -50,7 +50,7 @@ def attributes(request: Request) -> Attributes:
 
 
 def identity_headers(identity: Identity) -> Iterator[tuple[str, str]]:
-    """Yield the headers that kube-system/extension-apiserver-authentication tells servers to believe."""
+    """Yield the identity headers that kube-system/extension-apiserver-authentication configures servers to trust."""
     yield "x-remote-user", identity.user
     if identity.uid:
         yield "x-remote-uid", identity.uid

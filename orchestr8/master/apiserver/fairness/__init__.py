@@ -1,12 +1,12 @@
-"""Share a master's computing time among its clients, so that one client that floods it does not stop the others.
+"""Share a master's CPU time between clients, so that one client's flood of requests cannot starve the others.
 
-| file | question |
+| file | purpose |
 |---|---|
-| queues.py | whose request may compute next: read this first |
-| classify.py | in which queue does a request wait |
-| executor.py | how does a request give way whenever it waits for something |
-| threads.py | what is computed in a thread instead |
-| streams.py | how many watches and other streams may a client have, and when do they end |
+| queues.py | choosing the request that runs next; read this first |
+| classify.py, flow_schemas.py | assigning a request to a queue |
+| executor.py | running requests step by step, yielding at every wait |
+| threads.py | moving expensive work to threads |
+| streams.py | limiting and reauthorizing watches and other streams |
 
-The reasons for this design are in docs/development/design/fairness.md.
+See docs/development/design/fairness.md for the rationale.
 """

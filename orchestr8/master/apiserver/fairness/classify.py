@@ -1,4 +1,4 @@
-"""Classify requests: by the user and by the priority level in whose queue they wait."""
+"""Assign each request to a queue, by user and priority level."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _STREAMS = ("attach", "exec", "log", "portforward", "proxy")
 
 
 def classify(request: Request, target: ResourceTarget | None, view: View) -> RequestFlow:
-    """Return the user and priority level of a request; ``target`` is None for a path that is not a resource path.
+    """Return the user and priority level of a request. ``target`` is None for a non-resource path.
 
-    Raises BadRequest when the query's limit is not a number.
+    Raises BadRequest if the ``limit`` parameter is not a number.
     """
     user, groups = request.identity.user, request.identity.groups
     if NODES in groups or MASTERS in groups:
@@ -32,7 +32,7 @@ def classify(request: Request, target: ResourceTarget | None, view: View) -> Req
 
 
 def is_stream(request: Request, target: ResourceTarget) -> bool:
-    """Return whether the response lasts: a watch, a log or a connection into a pod. streams.py limits these."""
+    """Return whether the request is long-running: a watch, a log or a connection to a pod (see streams.py)."""
     if target.subresource:
         return target.subresource in _STREAMS
     return not target.name and request.method in ("GET", "HEAD") and request.query.flag("watch")

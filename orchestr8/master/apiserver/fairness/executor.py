@@ -1,8 +1,8 @@
-"""Run requests step by step, in the order that queues.py decides.
+"""Run requests step by step, in the order that queues.py determines.
 
-A request's coroutine is driven from one wait to the next. Whatever it waited for (the quorum, a webhook, a lock), it
-continues only when it is its turn, and it gives way when it waits again. So a request that waits holds nothing that
-others need, and the verbs need to know nothing about this.
+The executor drives a request's coroutine from one wait to the next. After any wait (for the quorum, a webhook or a
+lock), the request only resumes when it is its turn, and it yields that turn at its next wait. A waiting request
+therefore holds nothing that others need, and the verb handlers do not have to know about scheduling.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ T = TypeVar("T")
 
 
 class FairExecutor:
-    """Run all requests of one master. Create it where trio runs.
+    """Executor of all requests on one master. Must be created inside trio.
 
-    Steps are measured by ``processor_seconds``. By the wall clock, a request on a busy host would fill a round with the
-    time that other processes took, and every write would get a log entry of its own.
+    Steps are measured in CPU time with ``processor_seconds``. With wall-clock time, other processes on a busy host
+    would use up the round's budget, and each write would end up in its own log entry instead of being batched.
     """
 
     def __init__(self, processor_seconds: Callable[[], float]) -> None:
@@ -35,9 +35,9 @@ class FairExecutor:
         trio.lowlevel.add_instrument(self._rounds)
 
     async def run(self, flow: RequestFlow, work: Coroutine[Any, Any, T], *, refusable: bool = True) -> T:
-        """Run ``work``, which answers one request. Raises TooManyRequests when it was refused before it began.
+        """Run ``work``, which handles one request. Raises TooManyRequests if it is rejected before it starts.
 
-        With ``refusable`` False, the request waits as long as necessary, in a queue of any length.
+        If ``refusable`` is False, the request is exempt from the queue's length and time limits.
         """
         _current.set((self, flow))
         request = QueuedRequest(flow)
@@ -45,7 +45,7 @@ class FairExecutor:
             self._queues.arrive(flow.user)
             try:
                 if refusable and not self._queues.may_run(request, self._rounds.count):
-                    await self._begin(request)
+                    await self._wait_for_first_turn(request)
                 return await self.run_steps(request, work)
             finally:
                 self._queues.leave(flow.user)
@@ -54,7 +54,7 @@ class FairExecutor:
 
     @types.coroutine
     def run_steps(self, request: QueuedRequest, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
-        """Drive a coroutine; before each step, wait until the request may compute."""
+        """Drive a coroutine, waiting for the request's turn before each step."""
         outcome = None
         while True:
             while not self._queues.may_run(request, self._rounds.count):
@@ -74,17 +74,18 @@ class FairExecutor:
     def charge(self, flow: RequestFlow, seconds: float) -> None:
         self._queues.charge(flow, seconds)
 
-    async def _begin(self, request: QueuedRequest) -> None:
-        """Wait for a new request's first step. Raises TooManyRequests when that takes too long."""
+    async def _wait_for_first_turn(self, request: QueuedRequest) -> None:
+        """Wait for a new request's first turn. Raises TooManyRequests on timeout."""
         with trio.move_on_after(limits.HTTP_QUEUE_SECONDS) as scope:
             await self._wait(request, new=True)
         if scope.cancelled_caught:
-            raise TooManyRequests("this master has too much to do for others: try again")
+            raise TooManyRequests("this master is overloaded with other requests: try again")
 
     async def _wait(self, request: QueuedRequest, *, new: bool) -> None:
-        """Wait until the request may compute.
+        """Wait for the request's turn.
 
-        One that has begun cannot be cancelled here: its last wait has a result.
+        A request that has already started cannot be cancelled here, because the result of its last wait must be
+        delivered.
         """
 
         def withdraw(_: Any) -> trio.lowlevel.Abort:
@@ -96,7 +97,7 @@ class FairExecutor:
         if not request.expected_seconds:
             self._queues.enqueue(request, new=new)
             self._wake_dispatched()
-        if request.expected_seconds:  # it may run in the next round
+        if request.expected_seconds:  # already dispatched for the next round
             await trio.lowlevel.cancel_shielded_checkpoint()
         else:
             request.task = trio.lowlevel.current_task()
@@ -104,7 +105,7 @@ class FairExecutor:
             request.task = None
 
     def _wake_dispatched(self) -> None:
-        """Let the requests continue whose next step may run now."""
+        """Wake the requests whose next step may run now."""
         for request in self._queues.dispatch():
             if request.task is not None:
                 trio.lowlevel.reschedule(request.task)
@@ -114,7 +115,7 @@ _current: ContextVar[tuple[FairExecutor, RequestFlow] | None] = ContextVar("requ
 
 
 async def run_fairly(work: Coroutine[Any, Any, T]) -> T:
-    """Run ``work`` for the current request in a task of its own, or for a stream before it waits for changes."""
+    """Run ``work`` in the current request's flow, from a separate task or a stream that has not started waiting."""
     current = _current.get()
     if current is None:
         return await work
@@ -123,7 +124,7 @@ async def run_fairly(work: Coroutine[Any, Any, T]) -> T:
 
 
 def charge_requester(seconds: float) -> None:
-    """Charge the current request's client for time that was computed in a thread."""
+    """Charge the current request's client for CPU time that was spent in a thread."""
     current = _current.get()
     if current is not None:
         executor, flow = current
@@ -131,7 +132,7 @@ def charge_requester(seconds: float) -> None:
 
 
 class _Rounds(trio.abc.Instrument):
-    """Count the rounds of trio's loop: in each, every task that can continue runs until it waits again."""
+    """Counter of trio's event loop iterations. In each one, every runnable task runs until its next wait."""
 
     def __init__(self) -> None:
         self.count = 0

@@ -1,4 +1,4 @@
-"""Give a request the priority level of the first FlowSchema that matches it. Pure.
+"""Assign a request the priority level of the first FlowSchema that matches it. Pure.
 
 Source: Kubernetes, "API Priority and Fairness".
 """
@@ -21,25 +21,25 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.store.view import View
 
 KINDS = frozenset({"FlowSchema", "PriorityLevelConfiguration"})
-_SHARES_PER_WEIGHT = 5  # so that the built-in level of users weighs as much as Kubernetes' global-default
+_SHARES_PER_WEIGHT = 5  # gives the built-in "users" level the same weight as Kubernetes' global-default
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
 Schemas = Sequence[tuple[FlowSchema, PriorityLevel | ConfiguredLevel]]
 
 
 def schemas_in_order(view: View) -> Schemas:
-    """Return the schemas whose level exists, each with it, in the order in which they are tried."""
+    """Return (schema, level) pairs in matching order, skipping schemas whose level does not exist."""
     levels = {each.metadata.name: _level(each) for each in view.list(PriorityLevelConfiguration)}
     ordered = sorted(view.list(FlowSchema), key=lambda each: (each.spec.matching_precedence or 0, each.metadata.name))
     return [(each, levels[name]) for each in ordered if (name := each.spec.priority_level_configuration.name) in levels]
 
 
 def matching_flow(schemas: Schemas, request: Request, target: ResourceTarget | None) -> RequestFlow | None:
-    identity, asked = request.identity, _asked(request, target)
+    identity, attrs = request.identity, _request_attributes(request, target)
     for schema, level in schemas:
-        if any(_matches(rules, identity, asked) for rules in schema.spec.rules):
+        if any(_matches(rules, identity, attrs) for rules in schema.spec.rules):
             method = schema.spec.distinguisher_method
-            part = "" if method is None else identity.user if method.type == "ByUser" else asked.namespace
+            part = "" if method is None else identity.user if method.type == "ByUser" else attrs.namespace
             return RequestFlow(level, identity.user, f"{schema.metadata.name}/{part}")
     return None
 
@@ -56,10 +56,10 @@ def _level(configuration: PriorityLevelConfiguration) -> PriorityLevel | Configu
     )
 
 
-def _asked(request: Request, target: ResourceTarget | None) -> Attributes:
+def _request_attributes(request: Request, target: ResourceTarget | None) -> Attributes:
     if target is None:
-        is_of_group = request.path.startswith("/apis/")  # perhaps of an aggregated server
-        return attributes(request) if is_of_group else Attributes(request.method.lower(), path=request.path)
+        is_group_path = request.path.startswith("/apis/")  # may be for an aggregated server
+        return attributes(request) if is_group_path else Attributes(request.method.lower(), path=request.path)
     verb = _VERBS.get(request.method, "get")
     if not target.name and verb == "get":
         verb = "watch" if request.query.flag("watch") else "list"
@@ -69,24 +69,24 @@ def _asked(request: Request, target: ResourceTarget | None) -> Attributes:
     return Attributes(verb, target.kind.group, target.kind.plural, target.subresource, namespace)
 
 
-def _matches(rules: PolicyRulesWithSubjects, identity: Identity, asked: Attributes) -> bool:
-    if not _is_about(rules, identity):
+def _matches(rules: PolicyRulesWithSubjects, identity: Identity, attrs: Attributes) -> bool:
+    if not _matches_subject(rules, identity):
         return False
-    if not asked.resource:
+    if not attrs.resource:
         return any(
-            _names(rule.verbs, asked.verb) and any(_covers(url, asked.path) for url in rule.non_resource_urls)
+            _includes(rule.verbs, attrs.verb) and any(_covers(url, attrs.path) for url in rule.non_resource_urls)
             for rule in rules.non_resource_rules
         )
     return any(
-        _names(rule.verbs, asked.verb)
-        and _names(rule.api_groups, asked.group)
-        and _names(rule.resources, asked.full_resource)
-        and (_names(rule.namespaces, asked.namespace) if asked.namespace else rule.cluster_scope)
+        _includes(rule.verbs, attrs.verb)
+        and _includes(rule.api_groups, attrs.group)
+        and _includes(rule.resources, attrs.full_resource)
+        and (_includes(rule.namespaces, attrs.namespace) if attrs.namespace else rule.cluster_scope)
         for rule in rules.resource_rules
     )
 
 
-def _is_about(rules: PolicyRulesWithSubjects, identity: Identity) -> bool:
+def _matches_subject(rules: PolicyRulesWithSubjects, identity: Identity) -> bool:
     prefix, _, name = identity.user.rpartition(":")
     accounts = (each.service_account for each in rules.subjects if each.service_account is not None)
     return (
@@ -96,10 +96,10 @@ def _is_about(rules: PolicyRulesWithSubjects, identity: Identity) -> bool:
     )
 
 
-def _names(listed: tuple[str, ...], value: str) -> bool:
+def _includes(listed: tuple[str, ...], value: str) -> bool:
     return "*" in listed or value in listed
 
 
 def _covers(url: str, path: str) -> bool:
-    """Return whether the path is the rule's, or lies below it."""
+    """Return whether the path equals the rule's URL or is under it."""
     return url in ("*", path) or path.startswith(f"{url.removesuffix('*').removesuffix('/')}/")

@@ -1,14 +1,13 @@
-"""Decide whose request may compute next on this master. Pure: the caller drives the requests.
+"""Decide which request runs next on this master. Pure: the caller drives the requests.
 
-Requests compute in the one thread that also handles heartbeats, leadership and watches. Example: one user sends ten
-thousand requests for lists while another reads one pod. Without a queue, the second user and every heartbeat would wait
-for all the lists.
+Requests run in the same thread as heartbeats, leadership and watches. Suppose that one user sends ten thousand list
+requests while another reads one pod. Without queuing, the second user and every heartbeat would wait for all the lists.
 
-Therefore each request computes in steps, from one wait to the next, and all requests together get about
-HTTP_ROUND_SECONDS in each round of trio's loop. While there is time left, nobody waits, and the system's own requests
-never do. Otherwise the requests are queued: the next step goes to the priority level that has had least time for its
-weight, and there to the user that has had least. A user's requests run in the order in which they came, those that have
-begun before new ones. Only new requests can be refused.
+Each request therefore runs in steps, from one wait to the next, and all requests share a budget of about
+HTTP_ROUND_SECONDS per round of trio's event loop. No request waits while there is budget left, and system requests
+never wait. Other requests are queued. The next step goes to the priority level that has used the least time relative to
+its weight, and within that level to the user who has used the least. Each user's requests run in arrival order, with
+started requests ahead of new ones. Only new requests can be rejected.
 """
 
 from __future__ import annotations
@@ -25,17 +24,17 @@ from orchestr8 import limits
 from orchestr8.errors import TooManyRequests
 
 K = TypeVar("K")
-_MIN_STEP_SECONDS = 20e-6  # the least that a step is charged, so that no step is free
-_FIRST_ESTIMATE_SECONDS = 1e-3  # the estimate for a step before any has been measured
-_QUEUES_KEPT = 256
-_AVERAGED_STEPS = 8  # the estimate follows the average of about so many steps
+_MIN_STEP_SECONDS = 20e-6  # minimum charge, so that no step is free
+_FIRST_ESTIMATE_SECONDS = 1e-3  # estimated cost of a step until one has been measured
+_MAX_QUEUES = 256
+_AVERAGED_STEPS = 8  # approximate window of the moving average
 
 
 class PriorityLevel(StrEnum):
-    """Name the priority levels; each has a queue and a share of the time."""
+    """Built-in priority levels. Each has a queue and a share of the CPU time."""
 
-    SYSTEM = "system"  # nodes and masters: never wait
-    CONTROLLERS = "controllers"  # programs in pods
+    SYSTEM = "system"  # nodes and masters; never queued
+    CONTROLLERS = "controllers"  # service accounts
     USERS = "users"
     BULK = "bulk"  # long lists, backups
 
@@ -45,11 +44,11 @@ _WEIGHTS: dict[object, int] = {
     PriorityLevel.CONTROLLERS: 4,
     PriorityLevel.USERS: 4,
     PriorityLevel.BULK: 1,
-}  # their shares when every level wants more time than there is
+}  # relative shares when all levels are busy
 
 
 class ConfiguredLevel(msgspec.Struct, frozen=True):
-    """Describe the level of a PriorityLevelConfiguration. ``queue_length``: new requests of a flow that may wait."""
+    """Level defined by a PriorityLevelConfiguration. ``queue_length`` limits the queued new requests per flow."""
 
     name: str
     weight: float
@@ -60,7 +59,7 @@ _Level = PriorityLevel | ConfiguredLevel
 
 
 class RequestFlow(msgspec.Struct, frozen=True):
-    """Say in which queue a request waits: by priority level, then by the ``distinguisher`` or else the user."""
+    """Key of a request's queue: the priority level, then the ``distinguisher`` or, if that is empty, the user."""
 
     level: _Level
     user: str
@@ -69,10 +68,10 @@ class RequestFlow(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class QueuedRequest:
-    """Hold one request that computes in steps.
+    """A request that runs in steps.
 
-    ``expected_seconds`` is the estimated cost of its next step, from its dispatch until it has run,
-    else 0. ``task`` is the task to wake up.
+    ``expected_seconds`` is the estimated cost of its next step, from dispatch until the step has run, and 0 otherwise.
+    ``task`` is the task to wake.
     """
 
     flow: RequestFlow
@@ -81,9 +80,9 @@ class QueuedRequest:
 
 
 class _Shares(Generic[K]):
-    """Track how much time each of several competitors has had.
+    """Time used by each of several competitors.
 
-    A competitor that wanted nothing for a while gets no credit for that: it starts at the current level.
+    An idle competitor does not accumulate credit: it re-enters at the current level.
     """
 
     def __init__(self) -> None:
@@ -94,7 +93,7 @@ class _Shares(Generic[K]):
         self._used_seconds[key] = max(self._used_seconds.get(key, 0.0), self._level)
 
     def least(self, candidates: Collection[K]) -> K:
-        """Return the candidate that has had least; all of them must have entered."""
+        """Return the candidate that has used the least time. ``enter`` must have been called for all of them."""
         chosen = min(candidates, key=self._used_seconds.__getitem__)
         self._level = self._used_seconds[chosen]
         return chosen
@@ -109,55 +108,55 @@ class _Shares(Generic[K]):
 
 @dataclass(slots=True)
 class _Requests:
-    """Hold the waiting requests of one user at one priority level."""
+    """Queued requests of one user at one priority level."""
 
-    begun: deque[QueuedRequest] = field(default_factory=deque)
+    started: deque[QueuedRequest] = field(default_factory=deque)
     new: deque[QueuedRequest] = field(default_factory=deque)
 
 
 @dataclass(slots=True)
 class _Queue:
-    """Hold everything that waits at one priority level. ``usual_seconds`` estimates the cost of one step."""
+    """Queued requests of one priority level. ``average_seconds`` is the estimated cost of one step."""
 
     users: dict[str, _Requests] = field(default_factory=dict)
     shares: _Shares[str] = field(default_factory=_Shares)
-    usual_seconds: float = _FIRST_ESTIMATE_SECONDS
+    average_seconds: float = _FIRST_ESTIMATE_SECONDS
 
 
 class FairQueues:
-    """Hold the queues of one master. ``round_`` numbers the rounds of trio's loop."""
+    """The queues of one master. ``round_`` is the iteration number of trio's event loop."""
 
     def __init__(self) -> None:
-        self._under_way: dict[str, int] = {}
+        self._in_flight: dict[str, int] = {}
         self._queues: dict[_Level, _Queue] = {level: _Queue() for level in PriorityLevel}
         self._shares: _Shares[_Level] = _Shares()
         self._waiting = 0  # requests in all queues
         self._round = 0
         self._computed_seconds = 0.0  # in this round
-        self._dispatched = 0  # requests that will run a step in the next round, or still in this one
-        self._dispatched_seconds = 0.0  # the estimated cost of their steps
+        self._dispatched = 0  # requests that will run a step in this round or the next
+        self._dispatched_seconds = 0.0  # estimated cost of those steps
 
     @property
     def has_waiting(self) -> bool:
         return bool(self._waiting)
 
     def arrive(self, user: str) -> None:
-        """Count a request until ``leave`` is called for it. Raises TooManyRequests.
+        """Count a request as in flight until ``leave`` is called. Raises TooManyRequests.
 
-        A user over the limit is refused at once: its other requests may be waiting for the refused one, as when a
-        webhook sends requests to this master.
+        A request over the user's limit is rejected rather than queued, because the user's other requests may be waiting
+        for it, as when a webhook calls back into this master.
         """
-        under_way = self._under_way.get(user, 0)
-        if under_way >= limits.HTTP_REQUESTS_PER_USER:
-            raise _too_many(user, f"{limits.HTTP_REQUESTS_PER_USER} requests under way")
-        self._under_way[user] = under_way + 1
+        in_flight = self._in_flight.get(user, 0)
+        if in_flight >= limits.HTTP_REQUESTS_PER_USER:
+            raise _too_many(user, f"{limits.HTTP_REQUESTS_PER_USER} requests in progress")
+        self._in_flight[user] = in_flight + 1
 
     def leave(self, user: str) -> None:
-        if under_way := self._under_way.pop(user) - 1:
-            self._under_way[user] = under_way
+        if in_flight := self._in_flight.pop(user) - 1:
+            self._in_flight[user] = in_flight
 
     def may_run(self, request: QueuedRequest, round_: int) -> bool:
-        """Return whether the request may run a step now. If not, one that was dispatched asks again next round."""
+        """Return whether the request may run a step now. If not, a dispatched request retries in the next round."""
         if round_ != self._round:
             self._round, self._computed_seconds = round_, 0.0
         if request.flow.level is PriorityLevel.SYSTEM:
@@ -167,40 +166,40 @@ class FairQueues:
         return not self._waiting and self._computed_seconds + self._dispatched_seconds < limits.HTTP_ROUND_SECONDS
 
     def enqueue(self, request: QueuedRequest, *, new: bool) -> None:
-        """Queue a request. Raises TooManyRequests for a new one when too many of its user's wait."""
+        """Queue a request. Raises TooManyRequests if it is new and the user's queue is full."""
         level, user = request.flow.level, request.flow.distinguisher or request.flow.user
         queue = self._queues.get(level) or self._add_queue(level)
-        most = level.queue_length if isinstance(level, ConfiguredLevel) else limits.HTTP_QUEUE_PER_USER
-        if new and (len(queue.users[user].new) if user in queue.users else 0) >= most:
-            raise _too_many(request.flow.user, f"{most} requests waiting")
+        limit = level.queue_length if isinstance(level, ConfiguredLevel) else limits.HTTP_QUEUE_PER_USER
+        if new and (len(queue.users[user].new) if user in queue.users else 0) >= limit:
+            raise _too_many(request.flow.user, f"{limit} requests waiting")
         if not queue.users:
             self._shares.enter(level)
         if user not in queue.users:
             queue.users[user] = _Requests()
             queue.shares.enter(user)
         requests = queue.users[user]
-        (requests.new if new else requests.begun).append(request)
+        (requests.new if new else requests.started).append(request)
         self._waiting += 1
 
     def withdraw(self, request: QueuedRequest) -> None:
-        """Remove a new request that waits no longer."""
+        """Remove a new request that has stopped waiting."""
         flow = request.flow
         self._queues[flow.level].users[flow.distinguisher or flow.user].new.remove(request)
         self._waiting -= 1
         self._remove_if_empty(request.flow)
 
     def dispatch(self) -> list[QueuedRequest]:
-        """Return the requests that may run a step in the next round, in addition to those dispatched before."""
+        """Return further requests that may run a step in the next round, besides those already dispatched."""
         dispatched = []
         while self._waiting:
             queue = self._queues[self._shares.least(self._waiting_levels())]
-            if self._dispatched and self._dispatched_seconds + queue.usual_seconds > limits.HTTP_ROUND_SECONDS:
+            if self._dispatched and self._dispatched_seconds + queue.average_seconds > limits.HTTP_ROUND_SECONDS:
                 break
             user = queue.shares.least(queue.users)
             requests = queue.users[user]
-            request = (requests.begun or requests.new).popleft()
+            request = (requests.started or requests.new).popleft()
             self._waiting -= 1
-            request.expected_seconds = queue.usual_seconds
+            request.expected_seconds = queue.average_seconds
             self.charge(request.flow, request.expected_seconds)
             self._remove_if_empty(request.flow)
             self._dispatched += 1
@@ -209,26 +208,26 @@ class FairQueues:
         return dispatched
 
     def finish_step(self, request: QueuedRequest, seconds: float) -> None:
-        """Charge a request for a step that has ended, because it waits for something else or is answered."""
+        """Charge a request for a step that ended in a wait or a response."""
         seconds = max(seconds, _MIN_STEP_SECONDS)
         self._computed_seconds += seconds
         self.charge(request.flow, seconds - request.expected_seconds)
-        queue = self._queues[request.flow.level]  # charge has made sure of it
-        queue.usual_seconds += (seconds - queue.usual_seconds) / _AVERAGED_STEPS
+        queue = self._queues[request.flow.level]  # charge() has created it if necessary
+        queue.average_seconds += (seconds - queue.average_seconds) / _AVERAGED_STEPS
         if request.expected_seconds:
             self._dispatched -= 1
             self._dispatched_seconds = self._dispatched_seconds - request.expected_seconds if self._dispatched else 0.0
             request.expected_seconds = 0.0
 
     def charge(self, flow: RequestFlow, seconds: float) -> None:
-        """Charge a user and its priority level for time, wherever it was computed."""
+        """Charge CPU time, from any thread, to a user and its priority level."""
         level = flow.level
         (self._queues.get(level) or self._add_queue(level)).shares.charge(flow.distinguisher or flow.user, seconds)
         self._shares.charge(level, seconds / (level.weight if type(level) is ConfiguredLevel else _WEIGHTS[level]))
 
     def _add_queue(self, level: _Level) -> _Queue:
-        """Add the queue of a level. Every change of a configuration makes a new one, so empty ones go in time."""
-        if len(self._queues) >= _QUEUES_KEPT:
+        """Add a queue for a level. Every configuration change creates a new level, so empty queues are pruned."""
+        if len(self._queues) >= _MAX_QUEUES:
             for empty in [each for each, queue in self._queues.items() if not queue.users]:
                 del self._queues[empty]
                 self._shares.forget(empty)
@@ -240,11 +239,11 @@ class FairQueues:
     def _remove_if_empty(self, flow: RequestFlow) -> None:
         queue, user = self._queues[flow.level], flow.distinguisher or flow.user
         requests = queue.users[user]
-        if not requests.begun and not requests.new:
+        if not requests.started and not requests.new:
             del queue.users[user]
         if not queue.users:
-            queue.shares = _Shares()  # nobody is waiting whom the shares could concern
+            queue.shares = _Shares()  # the shares only matter while requests are waiting
 
 
 def _too_many(user: str, reason: str) -> TooManyRequests:
-    return TooManyRequests(f"{user} has {reason} at this master: try again")
+    return TooManyRequests(f"{user} has {reason} on this master: try again")

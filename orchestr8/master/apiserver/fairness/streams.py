@@ -1,4 +1,4 @@
-"""Limit how many watches, logs and connections into pods a client has open, and end them when its rights are gone."""
+"""Limit each client's open watches, logs and pod connections, and close them when it loses permission."""
 
 from __future__ import annotations
 
@@ -20,32 +20,32 @@ _REPORT_SECONDS = 5.0
 
 
 class StreamLimiter:
-    """Count the open streams of one master.
+    """Limit on the open streams of one master.
 
-    Each stream takes a connection. While there are plenty, a client may have any number, as tools do that watch every
-    kind; when they become scarce, only clients with few streams get more.
+    Each stream uses a connection. While connections are plentiful, a client may open any number, which tools that watch
+    every kind need. When they become scarce, only clients with few streams may open more.
     """
 
     def __init__(self) -> None:
         self._open: Counter[str] = Counter()
 
     def check(self, identity: Identity) -> None:
-        """Raise TooManyRequests when the client may not open one more stream."""
+        """Raise TooManyRequests if the client may not open another stream."""
         guaranteed = limits.HTTP_STREAMS_PER_NODE if NODES in identity.groups else limits.HTTP_STREAMS_PER_USER
         if self._open[identity.user] >= guaranteed and self._open.total() >= limits.HTTP_STREAMS_FREE:
             raise TooManyRequests(
-                f"{identity.user} has {self._open[identity.user]} watches and other streams at this master, which has "
-                f"few left: close some, or try another master"
+                f"{identity.user} has {self._open[identity.user]} watches and other streams on this master, which is "
+                "close to its limit: close some, or try another master"
             )
 
     def count_while_open(self, identity: Identity, response: AnyResponse) -> AnyResponse:
-        """Return ``response`` so that its stream counts while it is open."""
+        """Wrap ``response`` so that its stream is counted while it is open."""
         if isinstance(response, Response):
             return response
         run = response.run
 
         async def counting(client: Any) -> None:
-            self.check(identity)  # once more: other streams may have opened since the first check
+            self.check(identity)  # other streams may have opened since the first check
             self._open[identity.user] += 1
             try:
                 await run(client)
@@ -58,16 +58,16 @@ class StreamLimiter:
 
 
 class StreamReauthorizer:
-    """End the open streams of one master soon after the account or right that opened them is gone.
+    """Periodic reauthorization of a master's open streams.
 
-    ``run`` checks them.
+    ``run`` closes a stream soon after the account or permission that opened it is removed.
     """
 
     def __init__(self) -> None:
         self._open: set[_OpenStream] = set()
 
-    def end_when_refused(self, response: AnyResponse, check: Callable[[], None]) -> AnyResponse:
-        """Return ``response`` so that its stream ends soon after ``check`` begins to raise Orchestr8Error."""
+    def close_when_denied(self, response: AnyResponse, check: Callable[[], None]) -> AnyResponse:
+        """Wrap ``response`` so that its stream is closed soon after ``check`` starts raising Orchestr8Error."""
         if isinstance(response, Response):
             return response
         run, report_end = response.run, response.report_end if isinstance(response, SocketResponse) else None
@@ -80,14 +80,14 @@ class StreamReauthorizer:
                     await run(client)
             finally:
                 self._open.remove(stream)
-            if stream.lost is not None and report_end is not None:
+            if stream.error is not None and report_end is not None:
                 with trio.move_on_after(_REPORT_SECONDS):
-                    await report_end(stream.lost)
+                    await report_end(stream.error)
 
         return msgspec.structs.replace(response, run=bounded)
 
     async def run(self, wait_changed: Callable[[], Awaitable[None]]) -> None:
-        """Check all streams every few seconds and when trust changes, until cancelled; other tasks run in between."""
+        """Recheck all streams every few seconds and when trust changes, until cancelled. Yields between streams."""
         while True:
             with trio.move_on_at(next_tick(RECHECK_SECONDS)):
                 await wait_changed()
@@ -100,11 +100,11 @@ class _OpenStream:
     def __init__(self, check: Callable[[], None]) -> None:
         self.check = check
         self.scope = trio.CancelScope()
-        self.lost: Orchestr8Error | None = None  # the reason why the stream ends
+        self.error: Orchestr8Error | None = None  # why the stream is being closed
 
     def recheck(self) -> None:
         try:
             self.check()
         except Orchestr8Error as error:
-            self.lost = error
+            self.error = error
             self.scope.cancel()

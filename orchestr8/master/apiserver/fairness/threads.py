@@ -1,6 +1,6 @@
-"""Compute in threads what would delay the heartbeats in the main thread: work on large texts, and users' rules.
+"""Run work in threads if it would delay heartbeats in the main thread: large inputs and user-defined rules.
 
-Only pure functions may run here: the state changes while a thread runs.
+Only pure functions may run here, because the state can change while a thread is running.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from orchestr8.master.apiserver.fairness.executor import charge_requester
 
 T = TypeVar("T")
 _THREADS = trio.CapacityLimiter(2)
-_RULE_THREADS = trio.CapacityLimiter(2)  # separate, so that slow rules do not delay large requests
+_RULE_THREADS = trio.CapacityLimiter(2)  # a separate pool, so that slow rules do not delay large requests
 
 
 async def run_in_thread_if_large(size_bytes: int, work: Callable[[], T]) -> T:
-    """Return ``work()``, computed in a thread when it works on more than HTTP_INLINE_BYTES.
+    """Return ``work()``, running it in a thread if its input is larger than HTTP_INLINE_BYTES.
 
-    The client that sent the current request is charged for the time.
+    The time is charged to the client of the current request.
     """
     if size_bytes <= limits.HTTP_INLINE_BYTES:
         return work()
@@ -40,22 +40,22 @@ async def run_in_thread_if_large(size_bytes: int, work: Callable[[], T]) -> T:
 CheckCpuTime = Callable[[], None]
 
 
-async def run_within_cpu_limit(do: Callable[[CheckCpuTime], T], subject: str) -> T:
-    """Run expressions that users wrote (rules, policies) in a thread, within RULES_CPU_SECONDS.
+async def run_within_cpu_limit(evaluate: Callable[[CheckCpuTime], T], subject: str) -> T:
+    """Evaluate user-defined expressions (rules, policies) in a thread, limited to RULES_CPU_SECONDS.
 
-    ``do`` gets a function to call between its steps, which raises Invalid when the time is up.
+    ``evaluate`` receives a function to call between steps, which raises Invalid once the limit is exceeded.
     """
 
     def run() -> T:
-        started_seconds = time.thread_time()  # CPU time of this thread: a busy host must not make an object invalid
+        started_seconds = time.thread_time()  # thread CPU time, so that a busy host cannot make an object invalid
 
         def check_cpu_time() -> None:
             if time.thread_time() - started_seconds > limits.RULES_CPU_SECONDS:
                 raise Invalid(
-                    f"{subject} take more than {limits.RULES_CPU_SECONDS} s: "
-                    "make the object smaller, or the expressions simpler"
+                    f"{subject} take more than {limits.RULES_CPU_SECONDS} s to evaluate: "
+                    "make the object smaller or the expressions simpler"
                 )
 
-        return do(check_cpu_time)
+        return evaluate(check_cpu_time)
 
     return await trio.to_thread.run_sync(run, limiter=_RULE_THREADS, abandon_on_cancel=True)

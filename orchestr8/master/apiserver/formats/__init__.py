@@ -1,1 +1,1 @@
-"""Read and write objects in other formats than plain JSON: bodies in YAML and protobuf, answers as tables."""
+"""Formats other than plain JSON: YAML and protobuf request bodies, and table and metadata-only responses."""

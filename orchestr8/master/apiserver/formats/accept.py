@@ -1,4 +1,4 @@
-"""Read which other forms of objects a client accepts: tables, or metadata alone.
+"""Parse the alternative representations in an Accept header: tables and metadata-only objects.
 
 Source: Kubernetes, "API Concepts", alternate representations of resources.
 """
@@ -11,7 +11,7 @@ META_VERSIONS = ("v1", "v1beta1")
 
 
 class MetaMediaType(NamedTuple):
-    """Hold a media type like ``application/json;as=Table;g=meta.k8s.io;v=v1``: its name, ``as`` and ``v``."""
+    """The name, ``as`` and ``v`` of a media type such as ``application/json;as=Table;g=meta.k8s.io;v=v1``."""
 
     name: str
     kind: str
@@ -19,10 +19,10 @@ class MetaMediaType(NamedTuple):
 
 
 def meta_media_types(accept: str) -> list[MetaMediaType]:
-    """Return the media types of an Accept header that name a kind of meta.k8s.io, in their order."""
+    """Return the media types in an Accept header that request a meta.k8s.io kind, in order."""
     found = []
     for part in accept.split(","):
-        name, *parameters = (piece.strip() for piece in part.split(";"))
+        name, *parameters = (token.strip() for token in part.split(";"))
         values = dict(parameter.partition("=")[::2] for parameter in parameters)
         if values.get("g") == "meta.k8s.io":
             found.append(MetaMediaType(name, values.get("as", ""), values.get("v", "")))

@@ -1,7 +1,7 @@
-"""Read the bodies of requests as plain values: from JSON, protobuf or short YAML.
+"""Parse JSON, protobuf and YAML request bodies into plain values.
 
-All formats have the same limits. Long bodies are parsed in a thread, so that one client's megabytes do not delay the
-heartbeats. YAML is only accepted when it is short: clients convert it to JSON themselves.
+All formats have the same limits. Large bodies are parsed in a thread, so that they do not delay heartbeats. YAML is
+only accepted for small bodies, because clients normally convert it to JSON themselves.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _YAML_THREADS = trio.CapacityLimiter(2)
 
 
 class Body(msgspec.Struct, frozen=True):
-    """Hold the value of a body, and the paths of keys that it has twice. ``repeated_lines`` names those of YAML."""
+    """A parsed body and the paths of its duplicate keys. For YAML, ``repeated_lines`` gives their line numbers."""
 
     value: Any
     duplicates: tuple[str, ...] = ()
@@ -42,7 +42,7 @@ def media_type(header: str) -> str:
 
 
 async def read_object(request: Request) -> dict[str, Any]:
-    """Read a body like ``read``, when it must be an object and duplicate keys do not matter."""
+    """Like ``read``, but require an object and ignore duplicate keys."""
     return as_object((await read(request)).value)
 
 
@@ -65,7 +65,7 @@ async def read(request: Request) -> Body:
 
 
 async def read_config(body: bytes) -> Body:
-    """Read the configuration of a server-side apply: JSON, as most clients send it, or YAML."""
+    """Parse the body of a server-side apply, which is JSON (from most clients) or YAML."""
     if body.lstrip().startswith(b"{"):
         return await read_json(body)
     return await _read_yaml(body)
@@ -93,7 +93,7 @@ async def read_json(body: bytes) -> Body:
 
 
 async def parse_body(parse: Callable[[bytes], T], body: bytes) -> T:
-    """Return ``parse(body)``, computed in a thread when the body is long."""
+    """Return ``parse(body)``, running it in a thread if the body is large."""
     return await run_in_thread_if_large(len(body), partial(parse, body))
 
 
@@ -109,16 +109,16 @@ def _load_json(body: bytes) -> Body:
 
 
 def load_yaml(body: bytes, object_of: Callable[[yaml_values.Pairs], dict[str, Any]] = _object_of) -> Any:
-    """Return the value of one YAML document; its objects remember duplicate keys (``codec.object_from_pairs``).
+    """Parse one YAML document. Its objects record their duplicate keys (``codec.object_from_pairs``).
 
-    Aliases are refused: a manifest that a client sends has no use for them. Raises BadRequest with the line, and
-    HttpError 413 for a long body.
+    Aliases are rejected, because manifests sent by clients do not need them. Raises BadRequest with the line number, or
+    HttpError 413 if the body is too large.
     """
     if len(body) > limits.YAML_BYTES:
         raise HttpError(
             413,
             "RequestEntityTooLarge",
-            f"a YAML body may have {limits.YAML_BYTES} bytes, this one has {len(body)}: send JSON",
+            f"a YAML body is limited to {limits.YAML_BYTES} bytes, but this one has {len(body)}: send JSON",
         )
     try:
         documents = list(

@@ -1,9 +1,10 @@
-"""Decode bodies in protobuf, which kubectl's ``create``, Helm and typed Go clients send, to the value of their JSON.
+"""Decode protobuf bodies, as sent by ``kubectl create``, Helm and typed Go clients, into their JSON values.
 
-A body is ``k8s``, a zero byte and an envelope that names the kind and holds its bytes. Values that an encoder sends
-only because its language cannot say "not set" are left out, as in JSON. A field that a newer client sends and the
-folder protobuf_schema/ does not have gets a name that no kind has, so that it is reported like any other unknown field
-and never lost silently.
+A body consists of ``k8s``, a zero byte, and an envelope with the kind and the encoded object. Zero values that an
+encoder only sends because it cannot express "unset" are dropped, as they would be in JSON. A field from a newer client
+that is missing from protobuf_schema/ gets a placeholder name, so it is reported like any other unknown field instead of
+being silently lost.
+
 Source: Kubernetes' runtime/serializer/protobuf, generated.proto of its API packages.
 """
 
@@ -33,7 +34,7 @@ _Raw = int | float | bytes
 
 
 class _Malformed(Exception):
-    """Report an invalid body. ``path`` has the names of the fields around the error, the innermost first."""
+    """An invalid body. ``path`` holds the names of the enclosing fields, innermost first."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -41,10 +42,9 @@ class _Malformed(Exception):
 
 
 def decode(body: bytes) -> dict[str, Any]:
-    """Return the object as its JSON would have it.
+    """Decode a body into the value that the equivalent JSON would have.
 
-    Raises BadRequest naming the field that cannot be read, and HttpError 415 for a kind that cannot be sent as
-    protobuf.
+    Raises BadRequest with the invalid field, or HttpError 415 for a kind that has no protobuf encoding.
     """
     if not body.startswith(MAGIC):
         raise BadRequest("a protobuf body must start with k8s and a zero byte")
@@ -52,12 +52,12 @@ def decode(body: bytes) -> dict[str, Any]:
         parts = dict(_fields(body[len(MAGIC) :]))
         type_meta = _message(protobuf_schema.META, "TypeMeta", _bytes(parts.get(1, b"")), 1)
         kind, api_version = type_meta.get("kind", ""), type_meta.get("apiVersion", "")
-        home = protobuf_schema.api_version_of(api_version, kind)
-        value = _message(home, kind, _bytes(parts.get(2, b"")), 1) if home else None
+        schema_version = protobuf_schema.api_version_of(api_version, kind)
+        value = _message(schema_version, kind, _bytes(parts.get(2, b"")), 1) if schema_version else None
     except _Malformed as error:
-        place = f" at {'.'.join(reversed(error.path))}" if error.path else ""
-        raise BadRequest(f"the protobuf body cannot be read{place}: {error}") from error
-    if not isinstance(value, dict):  # an unknown message, or one that is only a part of objects
+        location = f" at {'.'.join(reversed(error.path))}" if error.path else ""
+        raise BadRequest(f"invalid protobuf body{location}: {error}") from error
+    if not isinstance(value, dict):  # an unknown message, or one that only occurs inside objects
         raise HttpError(
             415,
             "UnsupportedMediaType",
@@ -68,10 +68,10 @@ def decode(body: bytes) -> dict[str, Any]:
     return {**type_meta, **value}
 
 
-def _message(home: str, name: str, data: bytes, depth: int) -> Any:
+def _message(schema_version: str, name: str, data: bytes, depth: int) -> Any:
     if depth > JSON_DEPTH:
         raise _Malformed(f"nested deeper than {JSON_DEPTH} levels")
-    table = protobuf_schema.message_fields(home, name)
+    table = protobuf_schema.message_fields(schema_version, name)
     value: dict[str, Any] = {}
     replacement: Any = None
     for number, raw in _fields(data):
@@ -145,7 +145,7 @@ def _value(field: ProtobufField, raw: _Raw, depth: int) -> Any:
 
 
 def _time(parts: dict[int, _Raw], precision: str) -> str | None:
-    """Format a time; an empty message is a time that is not set."""
+    """Format a timestamp. An empty message means that it is unset."""
     if not parts:
         return None
     try:
@@ -176,7 +176,7 @@ def _integer(raw: _Raw) -> int:
 
 
 def _is_unset(raw: _Raw, levels: int = 8) -> bool:
-    """Return whether an encoder sends this for a field that was never set: zeros, and messages of only zeros."""
+    """Return whether this is what an encoder sends for an unset field: zero, or a message of only zeros."""
     if not isinstance(raw, bytes):
         return not raw
     try:
@@ -206,7 +206,7 @@ def _fields(data: bytes) -> Iterator[tuple[int, _Raw]]:
             case _:
                 raise _Malformed("unknown wire type")
         if length > len(data) - position:
-            raise _Malformed("it ends in the middle of a field")
+            raise _Malformed("the data ends in the middle of a field")
         payload = data[position : position + length]
         position += length
         yield tag >> 3, payload if tag & 7 == 2 else struct.unpack("<d" if length == 8 else "<f", payload)[0]
@@ -216,7 +216,7 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
     value = 0
     for shift in range(0, 70, 7):
         if position >= len(data):
-            raise _Malformed("it ends in the middle of a number")
+            raise _Malformed("the data ends in the middle of a number")
         byte = data[position]
         position += 1
         value |= (byte & 0x7F) << shift

@@ -1,6 +1,7 @@
-"""Encode the messages of meta/v1 as protobuf, from the value of their JSON: the reverse of protobuf.py.
+"""Encode meta/v1 messages as protobuf from their JSON values; the inverse of protobuf.py.
 
-Only clients that want metadata and accept no JSON are answered so.
+This is only used for clients that request metadata and do not accept JSON.
+
 Source: Kubernetes' runtime/serializer/protobuf, generated.proto of meta/v1.
 """
 
@@ -18,7 +19,7 @@ from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
 
 
 def envelope(api_version: str, kind: str, fields: bytes) -> bytes:
-    """Return a whole body: the encoded fields of an object, behind its version and kind."""
+    """Return a complete body: the API version and kind, followed by the object's encoded fields."""
     return MAGIC + _delimited(1, message("TypeMeta", {"apiVersion": api_version, "kind": kind})) + _delimited(2, fields)
 
 
@@ -27,13 +28,13 @@ def list_fields(meta: Mapping[str, Any], items: Iterable[bytes]) -> bytes:
 
 
 def watch_event(type_: str, body: bytes) -> bytes:
-    """Return an event as a watch sends it: behind its length, and without an envelope of its own."""
+    """Return a length-prefixed watch event, which has no envelope of its own."""
     event = _delimited(1, type_.encode()) + _delimited(2, _delimited(1, body))
     return len(event).to_bytes(4, "big") + event
 
 
 def message(name: str, value: Mapping[str, Any]) -> bytes:
-    """Return the fields of the message ``name``."""
+    """Encode ``value`` as the message ``name``."""
     parts = []
     for number, field in protobuf_schema.message_fields(protobuf_schema.META, name).items():
         content: Any = value if field.instead else value.get(field.name)

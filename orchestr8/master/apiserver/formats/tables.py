@@ -1,7 +1,8 @@
-"""Format objects as tables for people (``kubectl get``); the kind knows its columns and cells.
+"""Format objects as tables for ``kubectl get``. Each kind defines its own columns and cells.
 
-A client asks with ``Accept: application/json;as=Table;v=v1;g=meta.k8s.io``. ``includeObject`` says what each row
-contains beside its cells: Metadata (the default), Object or None.
+A client sends ``Accept: application/json;as=Table;v=v1;g=meta.k8s.io``. ``includeObject`` selects what each row
+contains besides its cells: Metadata (the default), Object or None.
+
 Source: Kubernetes, "Receiving resources as Tables".
 """
 
@@ -23,11 +24,11 @@ from orchestr8.master.apiserver.formats.accept import META_VERSIONS, meta_media_
 from orchestr8.master.apiserver.messages import JSON, HttpError, Request
 from orchestr8.store.stored import StoredObject
 
-_BATCH_ROWS = 500  # made before other tasks may run
+_BATCH_ROWS = 500  # rows to build before yielding to other tasks
 
 
 class IncludeObject(Enum):
-    """Say what a row contains beside its cells."""
+    """What a row contains besides its cells."""
 
     METADATA = "Metadata"
     OBJECT = "Object"
@@ -35,7 +36,7 @@ class IncludeObject(Enum):
 
 
 class TableForm(msgspec.Struct, frozen=True):
-    """Say how a client wants a table; ``version`` is that of meta.k8s.io."""
+    """The table format that a client requested. ``version`` is the meta.k8s.io version."""
 
     include: IncludeObject
     version: str = "v1"
@@ -46,18 +47,18 @@ class TableForm(msgspec.Struct, frozen=True):
 
 
 def requested_table(request: Request) -> TableForm | None:
-    """Return how the client wants a table, or None when it wants none. Raises BadRequest."""
+    """Return the table format that the client requested, or None if it wants no table. Raises BadRequest."""
     if not (version := _table_version(request.headers.get("accept", ""))):
         return None
     requested = request.query.text("includeObject") or IncludeObject.METADATA.value
     try:
         return TableForm(IncludeObject(requested), version)
     except ValueError:
-        raise BadRequest(f"includeObject={requested[:40]}: give None, Metadata or Object") from None
+        raise BadRequest(f"includeObject={requested[:40]}: must be None, Metadata or Object") from None
 
 
 def check_no_table_required(request: Request) -> None:
-    """Raise HttpError when the client accepts only a table, for responses that cannot be one."""
+    """Raise HttpError if the client only accepts tables. For responses that have no table form."""
     if all(map(_table_version, request.headers.get("accept", "").split(","))):
         raise HttpError(406, "NotAcceptable", "this response cannot be a table: accept application/json as well")
 
@@ -70,9 +71,9 @@ def table(
     now: dt.datetime,
     with_columns: bool = True,
 ) -> bytes:
-    """Return the JSON of a table.
+    """Return a table as JSON.
 
-    ``with_columns`` is False for the later events of a watch, whose client knows the columns.
+    ``with_columns`` is False after the first event of a watch, because the client already has the columns.
     """
     rows = [_row(kind, obj, form, now) for obj in objects]
     return _encode(form, meta, _definitions(kind) if with_columns else [], rows)
@@ -81,7 +82,7 @@ def table(
 async def list_table(
     kind: Kind, stored: Sequence[StoredObject], meta: ListMeta, form: TableForm, now: dt.datetime
 ) -> bytes:
-    """Return the table of a list; other tasks run in between."""
+    """Return a list as a table, yielding to other tasks between batches."""
     rows: list[dict[str, Any]] = []
     for start in range(0, len(stored), _BATCH_ROWS):
         if start:

@@ -1,1 +1,1 @@
-"""Read requests from sockets and write responses: TLS, HTTP/1.1 and WebSockets, limiting what a client can use."""
+"""The API server's transport: TLS, HTTP/1.1 and WebSockets, with per-client resource limits."""

@@ -1,4 +1,4 @@
-"""Exchange bytes with one client. Whatever goes wrong with its connection is raised as ClientGone."""
+"""Byte stream to one client. Every connection error is raised as ClientGone."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from orchestr8.master.apiserver.messages import ClientGone
 from orchestr8.rpc.tls import TlsStream
 
 _READ_BYTES = 64 * limits.KIB
-_JOINED_BYTES = 128 * limits.KIB
+_SINGLE_WRITE_BYTES = 128 * limits.KIB
 _CONNECTION_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ssl.SSLError, OSError)
 
 
 class ClientStream:
-    """Wrap the stream of a connection. One that ``is_eager`` can take bytes without waiting."""
+    """Wrapper around a connection's stream. If ``is_eager`` is set, it supports non-blocking sends."""
 
     __slots__ = ("_stream", "_tls", "is_eager")
 
@@ -36,23 +36,23 @@ class ClientStream:
             if self._tls is not None:
                 if self._tls.send_now(data):
                     return
-                data = b""  # the stream sends the rest of it first
+                data = b""  # the stream has buffered the remainder and sends it first
             with trio.fail_after(limits.HTTP_WRITE_SECONDS):
                 await self._stream.send_all(data)
         except _CONNECTION_ERRORS as error:
             raise ClientGone from error
 
     async def send_response(self, head: bytes, body: bytes) -> None:
-        """Send both in one write, unless copying the body would cost more than a second one."""
-        if len(body) > _JOINED_BYTES:
+        """Send the head and body in one write, unless copying the body would cost more than a second write."""
+        if len(body) > _SINGLE_WRITE_BYTES:
             await self.send(head)
             head = b""
         await self.send(head + body)
 
     def send_now(self, data: bytes) -> bool:
-        """Hand ``data`` to an eager stream. Unless it returns True, ``send`` must follow, with b"" at the least."""
+        """Send without blocking, on an eager stream. If this returns False, call ``send`` next, even with b""."""
         assert self._tls is not None
         try:
             return self._tls.send_now(data)
         except _CONNECTION_ERRORS:
-            return False  # ``send`` meets the error again
+            return False  # ``send`` will raise the error

@@ -1,6 +1,6 @@
-"""Serve one HTTP/1.1 connection: read requests whole, handle them one after another, write the responses. Uses h11.
+"""Serve one HTTP/1.1 connection with h11: read each request in full, handle it and write the response.
 
-Input that is not HTTP/1.1, too large or too late gets a Status, and the connection is closed.
+A request that is malformed, too large or too slow gets a Status response, and the connection is closed.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ Taker = Callable[[int], None]
 
 
 class ConnectionServer(Protocol):
-    """Declare what a connection needs from the listener that it belongs to (server.HttpServer)."""
+    """What a connection needs from its listener (server.HttpServer)."""
 
     handler: Handler
     check_before_body: BeforeBodyCheck
@@ -60,9 +60,9 @@ class ConnectionServer(Protocol):
 
 
 class HttpConnection:
-    """Serve the requests of one connection.
+    """One client connection.
 
-    Every method raises ClientGone when the client has disconnected. ``on_authenticated`` is called when the client has
+    Every method raises ClientGone if the client has disconnected. ``on_authenticated`` is called once the client has
     authenticated.
     """
 
@@ -78,45 +78,45 @@ class HttpConnection:
         self._client = ClientStream(stream)
         self._certificate = certificate
         self._remote = remote
-        self._on_authenticated: Callable[[], None] | None = on_authenticated  # until it is called
+        self._on_authenticated: Callable[[], None] | None = on_authenticated  # None once it has been called
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
         self._request_head: h11.Request | None = None
         self._headers = HeaderCache()
-        self._has_early_bytes = False  # h11 has the beginning of the next request
+        self._has_buffered_request = False  # h11 has buffered the start of the next request
         self._reserved_bytes = 0
         self._scope = trio.CancelScope()
         self._idle_at = math.inf
         self._is_idle = self._is_stopping = False
 
     async def serve(self) -> None:
-        """Serve requests until either side closes the connection, it is idle for too long, or ``stop`` is called."""
+        """Serve requests until either side closes the connection, the idle timeout expires, or ``stop`` is called."""
         with self._scope:
-            while self._has_early_bytes or not self._is_stopping:
+            while self._has_buffered_request or not self._is_stopping:
                 data = b""
-                if not self._has_early_bytes:
-                    self._keep_open()
+                if not self._has_buffered_request:
+                    self._reset_idle_timeout()
                     self._is_idle = True
                     data = await self._client.receive()
                     self._is_idle = False
-                self._keep_open()
+                self._reset_idle_timeout()
                 if not await self._exchange(data):
                     return
 
     def stop(self) -> None:
-        """End the connection when the current request is answered."""
+        """Close the connection after the current request."""
         self._is_stopping = True
         if self._is_idle:
             self._scope.cancel()
 
     async def _exchange(self, data: bytes) -> bool:
-        """Serve one request, which begins with ``data`` or with what h11 has. Return False to close the connection."""
+        """Serve one request, which starts with ``data`` or h11's buffer. Return False to close the connection."""
         try:
             repeated_request = self._headers.read(data)
             if repeated_request is not None:
                 self._reserve(len(repeated_request.body))
                 request = build_request(*repeated_request, self._certificate, self._remote)
             else:
-                if not self._has_early_bytes:
+                if not self._has_buffered_request:
                     self._http.receive_data(data)
                 parsed = await self._read(self._reserve)
                 if parsed is None:
@@ -127,17 +127,17 @@ class HttpConnection:
             if self._on_authenticated and (
                 not isinstance(response, Response) or response.status != HTTPStatus.UNAUTHORIZED
             ):
-                self._accepted(request)
+                self._mark_authenticated(request)
             if repeated_request is not None:
                 if isinstance(response, Response) and (encoded := encode_head(response)):
                     await self._client.send_response(encoded, response.body)
                     return True
                 self._http.receive_data(data)
                 await self._read(lambda size_bytes: None)
-            if isinstance(response, RelayedResponse):  # its body stays reserved until the response ends
+            if isinstance(response, RelayedResponse):  # the request body stays reserved until the response finishes
                 await self._write_stream(response)
         except Orchestr8Error as error:
-            await self.refuse(error)
+            await self.reject(error)
             return False
         finally:
             self._server.release(self._reserved_bytes)
@@ -148,19 +148,19 @@ class HttpConnection:
             await (self._write_raw(response) if request.spdy else self._write_socket(head, response))
             return False
         if isinstance(response, StreamResponse):
-            if head.method == b"HEAD":  # a HEAD must not wait for a body without an end
-                response = msgspec.structs.replace(response, run=_nothing)
+            if head.method == b"HEAD":  # HEAD must not wait for an endless body
+                response = msgspec.structs.replace(response, run=_send_empty_body)
             await self._write_stream(response)
         elif isinstance(response, Response):
             await self._write(response)
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             return False
         self._http.start_next_cycle()
-        self._has_early_bytes = bool(self._http.trailing_data[0])
+        self._has_buffered_request = bool(self._http.trailing_data[0])
         return True
 
-    async def refuse(self, error: Orchestr8Error) -> None:
-        """Send a Status in place of a response; the connection must be closed after it."""
+    async def reject(self, error: Orchestr8Error) -> None:
+        """Send an error Status as the response. The caller must then close the connection."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             response = error_response(error)
             await self._write(
@@ -171,18 +171,18 @@ class HttpConnection:
 
     # -- reading --------------------------------------------------------------------------------------
 
-    def _keep_open(self) -> None:
-        """Give the connection HTTP_IDLE_SECONDS from now, which is more than any request but a stream takes.
+    def _reset_idle_timeout(self) -> None:
+        """Reset the idle timeout to HTTP_IDLE_SECONDS, which is longer than any non-streaming request takes.
 
-        The one scope of the connection is moved at most once a second: a scope for each wait would cost a tenth of a
-        request.
+        The connection has a single cancel scope, whose deadline moves at most once a second. A new scope for each wait
+        would add about 10% to the cost of a request.
         """
         earliest = trio.current_time() + limits.HTTP_IDLE_SECONDS
         if not earliest <= self._idle_at < math.inf:
             self._scope.deadline = self._idle_at = earliest + 1
 
     async def _read(self, reserve: Taker) -> Request | None:
-        """Parse a request with h11, which has its first bytes already. Return None when the client disconnects."""
+        """Parse a request whose first bytes h11 has already received. Return None if the client disconnects."""
         head = await self._next_event(trio.current_time() + limits.HTTP_HEADER_SECONDS)
         if not isinstance(head, h11.Request):
             return None
@@ -192,23 +192,23 @@ class HttpConnection:
         drops_body = False
         if has_body(head):
             drops_body = self._server.check_before_body(request)
-            self._accepted(request)
+            self._mark_authenticated(request)
         return msgspec.structs.replace(request, body=await self._read_body(head, None if drops_body else reserve))
 
-    def _accepted(self, request: Request) -> None:
-        """Count the client as authenticated, unless its request got in without credentials, as health checks do."""
+    def _mark_authenticated(self, request: Request) -> None:
+        """Mark the client as authenticated, unless the request had no credentials, like a health check."""
         if self._on_authenticated and (request.certificate is not None or request.headers.get("authorization")):
             self._on_authenticated()
             self._on_authenticated = None
 
     async def _read_body(self, head: h11.Request, reserve: Taker | None) -> bytes:
-        """Return the body. Without ``reserve`` nothing of it is kept."""
+        """Read the body. If ``reserve`` is None, discard it."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
         if int(length) > limits.HTTP_BODY_BYTES:
             raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
         if self._http.they_are_waiting_for_100_continue:
-            go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-            await self._client.send(self._http.send(go_on))
+            interim = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
+            await self._client.send(self._http.send(interim))
         body, size_bytes = bytearray(), 0
         deadline = trio.current_time() + limits.HTTP_BODY_SECONDS
         while isinstance(event := await self._next_event(deadline), h11.Data):
@@ -228,13 +228,13 @@ class HttpConnection:
                 while (event := self._http.next_event()) is h11.NEED_DATA:
                     self._http.receive_data(await self._client.receive())
         except h11.RemoteProtocolError as error:
-            raise HttpError(error.error_status_hint, "BadRequest", f"this is not HTTP/1.1: {error}") from error
+            raise HttpError(error.error_status_hint, "BadRequest", f"invalid HTTP/1.1 request: {error}") from error
         except trio.TooSlowError as error:
             raise HttpError(408, "Timeout", "the request did not arrive in time") from error
         return event
 
     def _reserve(self, size_bytes: int) -> None:
-        """Reserve memory for the body of the current request as it arrives."""
+        """Reserve memory for the current request's body as it arrives."""
         self._server.reserve(size_bytes)
         self._reserved_bytes += size_bytes
 
@@ -253,14 +253,14 @@ class HttpConnection:
         await self._client.send(b"".join(part for part in parts if part))
 
     async def _write_stream(self, response: StreamResponse | RelayedResponse) -> None:
-        """Write a stream until it ends. When the server stops, a relayed one gets a moment to finish."""
+        """Write a streaming response. When the server stops, a relayed response gets a short grace period."""
         grace_seconds = limits.HTTP_CLOSE_SECONDS if isinstance(response, RelayedResponse) else 0.0
-        failure = await StreamWriter(self._client, self._http, response).write(self._endless(grace_seconds))
+        failure = await StreamWriter(self._client, self._http, response).write(self._stream_scope(grace_seconds))
         if failure is not None:
             await self._write(error_response(failure))
 
-    def _endless(self, grace_seconds: float = 0.0) -> AbstractContextManager[trio.CancelScope]:
-        """Return the scope of a response that may last until the server stops."""
+    def _stream_scope(self, grace_seconds: float = 0.0) -> AbstractContextManager[trio.CancelScope]:
+        """Disable the idle timeout and return the scope for a response that may run until the server stops."""
         self._scope.deadline = self._idle_at = math.inf
         return self._server.until_stopped(grace_seconds)
 
@@ -272,31 +272,31 @@ class HttpConnection:
                 receive=self._client.receive,
                 send=self._client.send,
                 leftover=self._http.trailing_data[0],
-                endless=self._endless(),
+                endless=self._stream_scope(),
             )
         except BadRequest as error:
-            await self.refuse(error)
+            await self.reject(error)
 
     async def _write_raw(self, response: SocketResponse) -> None:
-        """Serve a client that speaks SPDY from here on, like ``_write_socket``."""
+        """Switch the connection to SPDY and serve it, like ``_write_socket``."""
         headers = [
             ("connection", "Upgrade"),
             ("upgrade", "SPDY/3.1"),
             ("x-stream-protocol-version", response.subprotocol),
         ]
         await self._client.send(self._http.send(h11.InformationalResponse(status_code=101, headers=headers)) or b"")
-        with self._endless():
+        with self._stream_scope():
             try:
                 await response.run(RawSocket(self._http.trailing_data[0], self._client.receive, self._client.send))
             except Orchestr8Error as error:
                 get_logger().info("a stream ended with an error", code=error.code, why=error.message)
 
     async def _drain(self) -> None:
-        """Read on for a moment: closing with unread bytes would make the client lose the response."""
+        """Discard input briefly. Closing with unread data would reset the connection and lose the response."""
         with trio.move_on_after(limits.HTTP_CLOSE_SECONDS):
             while await self._client.receive():
                 pass
 
 
-async def _nothing(send: Send) -> None:
+async def _send_empty_body(send: Send) -> None:
     await send(b"")

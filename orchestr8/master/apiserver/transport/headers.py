@@ -1,8 +1,8 @@
-"""Read the heads of HTTP requests, from h11 or from a cache of headers that came before, and write those of responses.
+"""Parse HTTP request heads, with h11 or from a per-connection cache, and encode response heads.
 
-Clients send the same headers with every request, except for the length of the body. h11 checks them the first time; on
-the same connection, the same bytes have the same meaning afterwards and are not parsed again. Everything else is left
-to h11: parts of requests, two requests at once, and what closes or upgrades the connection.
+Clients send the same headers with every request, apart from the content length. h11 validates them the first time, and
+identical bytes on the same connection are not parsed again. Everything else goes through h11: partial requests,
+pipelined requests, and requests that close or upgrade the connection.
 """
 
 from __future__ import annotations
@@ -27,14 +27,15 @@ from orchestr8.master.apiserver.messages import (
 
 _LINE = re.compile(rb"(GET|POST|PUT|PATCH|DELETE) ([!-~]+) HTTP/1\.1\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length: ?([0-9]{1,7})(?=\r\n[^ \t])", re.IGNORECASE)
-_SESSION_KEY = re.compile(r"session\.orchestr8\.([\w-]+)")  # a browser can give a WebSocket no header but its protocols
+# the only WebSocket header that a browser script can set is the protocol list
+_SESSION_KEY = re.compile(r"session\.orchestr8\.([\w-]+)")
 _NEVER_CACHED = frozenset({"connection", "expect", "transfer-encoding", "upgrade"})
 _MAX_CACHED = 8  # most clients use two or three
 _MAX_HEADER_BYTES = 8 * 1024
 
 
 class CachedHeadersRequest(NamedTuple):
-    """Hold a request whose headers are known; ``target`` is its path and query as they were sent."""
+    """A request whose headers were found in the cache. ``target`` is the raw path and query."""
 
     method: str
     target: str
@@ -43,13 +44,13 @@ class CachedHeadersRequest(NamedTuple):
 
 
 class HeaderCache:
-    """Cache the parsed headers of one connection."""
+    """Cache of the parsed headers of one connection."""
 
     def __init__(self) -> None:
         self._cached: dict[bytes, Mapping[str, str]] = {}
 
     def read(self, data: bytes) -> CachedHeadersRequest | None:
-        """Return the request in ``data``, which is all input since the last response; None when h11 must parse it."""
+        """Return the request in ``data`` (all input since the last response), or None if h11 must parse it."""
         line = _LINE.match(data) if self._cached else None
         if line is None:
             return None
@@ -62,7 +63,7 @@ class HeaderCache:
         return CachedHeadersRequest(line[1].decode(), line[2].decode(), headers, data[body_start:])
 
     def learn(self, data: bytes, headers: Mapping[str, str]) -> None:
-        """Remember ``headers``, which h11 parsed from ``data``; that must begin with one request."""
+        """Cache the ``headers`` that h11 parsed from ``data``, which must start with a request."""
         line = _LINE.match(data)
         if line is None or not _NEVER_CACHED.isdisjoint(headers) or len(self._cached) >= _MAX_CACHED:
             return
@@ -72,7 +73,7 @@ class HeaderCache:
 
 
 def _split(data: bytes, line_end: int) -> tuple[bytes, bytes, int]:
-    """Return the header lines without the content-length, the content-length, and the position of the body."""
+    """Return the header lines without content-length, the content length, and the offset of the body."""
     end = data.find(b"\r\n\r\n", line_end - 2)
     if end < 0:
         return b"", b"", 0
@@ -87,9 +88,9 @@ _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 
 
 def response_head(status: int, headers: Headers) -> h11.Response:
-    """Return the head with the reason phrase, because some clients show nothing else.
+    """Return the response head with a reason phrase, which is all that some clients display.
 
-    A webhook may refuse with a status that has no phrase.
+    A webhook may deny a request with a status code that has no phrase.
     """
     encoded = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]
     return h11.Response(status_code=status, headers=encoded, reason=_PHRASES.get(status, ""))
@@ -114,7 +115,7 @@ def parse_headers(head: h11.Request) -> dict[str, str]:
 
 
 def encode_head(response: Response) -> bytes:
-    """Encode a response's head as h11 does; return b"" when h11 must check a header because it is not plain text."""
+    """Encode a response head as h11 would. Return b"" if a header is not printable ASCII and h11 must check it."""
     extra_headers = ""
     for name, value in response.headers:
         line = f"{name}: {value}"
@@ -136,7 +137,7 @@ def build_request(
     certificate: ClientCertificate | None,
     remote: str,
 ) -> Request:
-    """Return the request for a request line and its headers. Raises BadRequest when the path is not UTF-8."""
+    """Build a Request from the request line and headers. Raises BadRequest if the path is not UTF-8."""
     path, _, query = target.partition("?")
     try:
         decoded = urllib.parse.unquote(path, errors="strict") if "%" in path else path

@@ -1,7 +1,7 @@
-"""Write a response whose length is not known, such as a watch or what another server answers.
+"""Write a response of unknown length, such as a watch or a relayed response.
 
-While it is written, the connection is also read, so that a client's departure ends the stream at once. Until the first
-byte is written, an error can still become a proper Status.
+The connection is also read during the response, so that a client disconnect stops the stream immediately. An error that
+occurs before the first byte is written can still be returned as a Status.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.transport.websocket import RawSocket
 
 
 class StreamWriter:
-    """Write one response. Thousands of watches may be open, so it keeps little."""
+    """Writer of one streaming response. Kept small, because thousands of watches may be open."""
 
     __slots__ = ("_client", "_failure", "_head", "_http", "_response", "_sending", "_takes_chunks")
 
@@ -36,15 +36,15 @@ class StreamWriter:
         self._client = client
         self._http = http
         self._response = response
-        self._head: tuple[int, Headers] | None = None  # until it is sent
+        self._head: tuple[int, Headers] | None = None  # None once it has been sent
         self._failure: Orchestr8Error | ClientGone | None = None
         self._sending: trio.CancelScope | None = None
-        self._takes_chunks = False  # without waiting; not before the head has left
+        self._can_send_now = False  # whether non-blocking sends are possible; False until the head is sent
 
     async def write(self, until_stopped: AbstractContextManager[trio.CancelScope]) -> Orchestr8Error | None:
-        """Write the response until it ends, or return the error that came before its first byte. Raises ClientGone.
+        """Write the response, or return the error that occurred before its first byte. Raises ClientGone.
 
-        When the server stops, a ``StreamResponse`` ends; a relayed one breaks off.
+        When the server stops, a ``StreamResponse`` is terminated normally and a relayed response is aborted.
         """
         response = self._response
         with until_stopped as scope:
@@ -53,7 +53,7 @@ class StreamWriter:
                     if isinstance(response, RelayedResponse):
                         await response.run(self._relay(nursery, scope))
                     else:
-                        nursery.start_soon(self._notice_leaving, scope)
+                        nursery.start_soon(self._watch_for_disconnect, scope)
                         self._head = response.status, (("content-type", response.content_type), *response.headers)
                         await response.run(EagerSend(self._send, self._offer))
                 except (Orchestr8Error, ClientGone) as error:
@@ -64,17 +64,17 @@ class StreamWriter:
         if isinstance(self._failure, Orchestr8Error) and self._http.our_state is h11.SEND_RESPONSE:
             return self._failure
         if self._failure is not None or self._http.our_state is h11.SWITCHED_PROTOCOL:
-            raise ClientGone  # a response that breaks off must not look complete
-        await self._client.send(self._take_head() + (self._http.send(h11.EndOfMessage()) or b""))
+            raise ClientGone  # an interrupted response must not look complete
+        await self._client.send(self._pop_head() + (self._http.send(h11.EndOfMessage()) or b""))
         return None
 
     def _relay(self, nursery: trio.Nursery, scope: trio.CancelScope) -> Relay:
-        """Return the relay, and notice the client's departure until the other server takes over the connection."""
+        """Return the relay, and watch for a client disconnect until the connection switches protocols."""
         listening, has_stopped = trio.CancelScope(), trio.Event()
 
         async def listen() -> None:
             with listening:
-                await self._notice_leaving(scope)
+                await self._watch_for_disconnect(scope)
             has_stopped.set()
 
         async def switch(headers: Headers) -> ClientSocket:
@@ -88,7 +88,7 @@ class StreamWriter:
         nursery.start_soon(listen)
         return Relay(self._begin, self._send, switch)
 
-    def _take_head(self) -> bytes:
+    def _pop_head(self) -> bytes:
         head, self._head = self._head, None
         return (self._http.send(response_head(*head)) or b"") if head is not None else b""
 
@@ -98,24 +98,24 @@ class StreamWriter:
 
     async def _send(self, data: bytes) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
-        head = self._take_head()
+        head = self._pop_head()
         body = self._http.send(h11.Data(data=data)) if data else b""
-        # A chunk that is cut off would be an error, not an end.
+        # Shielded, because a truncated chunk would look like an error instead of the end of the stream.
         self._sending = sending = trio.CancelScope(shield=True)
         with sending:
             await self._client.send(head + (body or b""))
         self._sending = None
         if sending.cancelled_caught:
             raise ClientGone
-        self._takes_chunks = self._client.is_eager and self._http.their_http_version == b"1.1"
+        self._can_send_now = self._client.is_eager and self._http.their_http_version == b"1.1"
 
     def _offer(self, data: bytes) -> bytes | None:
-        """Implement ``EagerSend.offer`` for a response without a length. h11 keeps no count of chunks."""
-        if not (data and self._takes_chunks):
+        """Implement ``EagerSend.offer``. Bypassing h11 is safe because it does not track chunks."""
+        if not (data and self._can_send_now):
             return data
         return None if self._client.send_now(b"%x\r\n%b\r\n" % (len(data), data)) else b""
 
-    async def _notice_leaving(self, scope: trio.CancelScope) -> None:
+    async def _watch_for_disconnect(self, scope: trio.CancelScope) -> None:
         try:
             data = await self._client.receive()
         except ClientGone:
@@ -125,7 +125,7 @@ class StreamWriter:
                 self._sending.deadline = trio.current_time() + limits.HTTP_CLOSE_SECONDS
             raise
         if data:
-            self._http.receive_data(data)  # the next request has come early: it is handled after this one
+            self._http.receive_data(data)  # a pipelined request; it is handled after this one
             return
         self._failure = ClientGone()
         if self._sending is not None:

@@ -1,7 +1,7 @@
-"""Serve one WebSocket on a connection whose HTTP request has been read. Uses wsproto.
+"""Serve one WebSocket with wsproto, on a connection whose HTTP request has already been read.
 
-Messages are assembled from their frames up to HTTP_SOCKET_MESSAGE_BYTES; pings are answered; a client that violates RFC
-6455 is disconnected with the code that the RFC gives.
+Frames are assembled into messages of up to HTTP_SOCKET_MESSAGE_BYTES, and pings are answered. A client that violates
+RFC 6455 is disconnected with the close code that the RFC specifies.
 """
 
 from __future__ import annotations
@@ -39,16 +39,17 @@ async def serve_socket(
     leftover: bytes,
     endless: AbstractContextManager[trio.CancelScope],
 ) -> None:
-    """Run ``response`` to its end, or until ``endless`` is cancelled. Raises BadRequest before anything is written.
+    """Run ``response`` until it returns or ``endless`` is cancelled. Raises BadRequest before writing anything.
 
-    ``receive`` and ``send`` move bytes and raise ClientGone; ``leftover`` has the bytes that came after the handshake.
+    ``receive`` and ``send`` transfer bytes and may raise ClientGone. ``leftover`` holds the bytes received after the
+    handshake.
     """
     try:
         connection = wsproto.WSConnection(wsproto.ConnectionType.SERVER)
         connection.initiate_upgrade_connection(list(handshake.headers), handshake.target)
         accept = connection.send(events.AcceptConnection(subprotocol=response.subprotocol or None))
     except (RemoteProtocolError, LocalProtocolError, UnicodeError) as error:
-        raise BadRequest(f"this is not a WebSocket handshake: {error}") from error
+        raise BadRequest(f"invalid WebSocket handshake: {error}") from error
     await send(accept)
     socket = _WebSocket(connection, receive, send, leftover, text="base64" in response.subprotocol)
     code = _GOING_AWAY
@@ -56,7 +57,7 @@ async def serve_socket(
         try:
             await response.run(socket)
             code = _NORMAL_CLOSURE
-        except Orchestr8Error as error:  # the log is the only place for it, and it must not stop the server
+        except Orchestr8Error as error:  # it cannot be sent to the client and must not stop the server
             get_logger().info("a WebSocket ended with an error", code=error.code, why=error.message)
             code = _INTERNAL_ERROR
     await socket.close(code)
@@ -67,7 +68,7 @@ class _WebSocket:
         self, connection: wsproto.WSConnection, receive: Receive, send: Send, leftover: bytes, *, text: bool
     ) -> None:
         self._connection = connection
-        self._text = text  # Kubernetes' base64 protocols are for clients that can only read text
+        self._text = text  # Kubernetes' base64 protocols are for text-only clients
         self._receive_bytes = receive
         self._send_bytes = send
         self._sending = trio.Lock()
@@ -94,11 +95,11 @@ class _WebSocket:
             await self._write(
                 events.TextMessage(data=message.decode()) if self._text else events.BytesMessage(data=message)
             )
-        except LocalProtocolError as error:  # its close frame has been read, but not yet handled
+        except LocalProtocolError as error:  # the client's close frame was parsed but not yet handled
             raise ClientGone from error
 
     async def close(self, code: int) -> None:
-        """Send a close frame and wait for the client's, for HTTP_GOODBYE_SECONDS."""
+        """Send a close frame and wait up to HTTP_CLOSE_SECONDS for the client's."""
         if self._closed:
             return
         self._closed = True
@@ -125,7 +126,7 @@ class _WebSocket:
         elif isinstance(event, events.Ping) and self._connection.state is ConnectionState.OPEN:
             await self._write(event.response())
         elif isinstance(event, events.CloseConnection):
-            if self._connection.state is ConnectionState.OPEN:  # the parser closes the socket because of an error
+            if self._connection.state is ConnectionState.OPEN:  # the parser is reporting a protocol error
                 await self.close(int(event.code))
             self._closed = True
             if self._connection.state is ConnectionState.REMOTE_CLOSING:
@@ -133,7 +134,7 @@ class _WebSocket:
         return None
 
     def _feed(self, data: bytes | None) -> None:
-        """Parse received bytes; None means that the client has closed its connection."""
+        """Parse received bytes. None means that the client has closed the connection."""
         if data != b"":
             self._connection.receive_data(data)
         self._events.extend(self._connection.events())
@@ -144,7 +145,7 @@ class _WebSocket:
 
 
 class RawSocket:
-    """Adapt plain bytes to ``ClientSocket``. ``early`` has the bytes that came after the request."""
+    """Adapter from a raw byte stream to ``ClientSocket``. ``early`` holds the bytes received after the request."""
 
     def __init__(
         self, early: bytes, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]

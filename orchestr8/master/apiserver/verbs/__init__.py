@@ -1,4 +1,4 @@
-"""Implement the verbs: objects.py has get, create, update, patch and delete; other files have lists, watches and so on.
+"""The API verbs. objects.py implements get, create, update, patch and delete; other modules cover the rest.
 
-writes.py stores a change, selection.py decides which objects a request means, options.py reads the options of a write.
+writes.py stores a change, selection.py selects the objects of a request, and options.py parses write options.
 """

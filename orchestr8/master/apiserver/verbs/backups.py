@@ -1,15 +1,16 @@
-"""Serve backups through the API at /orchestr8/v1/backups, for administrators only.
+"""Serve /orchestr8/v1/backups, for administrators only.
 
-    GET  backups                                 of every master, newest first
-    POST backups                                 {reason}            make one on this master
-    GET  backups/NAME                                                the file
-    POST backups/NAME/verify                                         read it to its end
-    POST backups/NAME/restore                    {recoveryKey}       replace the present state by it
-    PUT  backups/uploads/ID?offset=N             bytes               a part of a file, in order
-    POST backups/uploads/ID/verify, .../restore  as above
+    GET  backups                                                     list the backups of all masters, newest first
+    POST backups                                 {reason}            create a backup on this master
+    GET  backups/NAME                                                download the file
+    POST backups/NAME/verify                                         verify the whole file
+    POST backups/NAME/restore                    {recoveryKey}       replace the current state with the backup
+    PUT  backups/uploads/ID?offset=N             bytes               upload part of a file, in order
+    POST backups/uploads/ID/verify, .../restore                      as above
 
-Slow operations answer with one JSON object a line: {"step": ...} while they run, then {"result": ...} or {"error":
-Status}. A client that disconnects before a restore has replaced the state cancels it, and nothing has changed.
+Slow operations respond with one JSON object per line: {"step": ...} while they run, then {"result": ...} or {"error":
+Status}. If the client disconnects before a restore has replaced the state, the restore is cancelled and nothing
+changes.
 """
 
 from __future__ import annotations
@@ -52,31 +53,31 @@ class BackupHandler:
         self._names = names
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse:
-        """Answer a request; ``rest`` is the path behind /orchestr8/v1/backups.
+        """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/backups.
 
-        Raises Forbidden, NotFound, BadRequest and Conflict.
+        Raises Forbidden, NotFound, BadRequest or Conflict.
         """
         if not is_admin(identity, self.keeper.store.view()):
-            raise Forbidden(f'User "{identity.user}" may not use backups: they hold all secrets of the cluster')
+            raise Forbidden(f'User "{identity.user}" may not access backups: they contain all secrets of the cluster')
         match request.method, rest:
             case "GET", []:
                 return json_response({"masters": await self._peers.list()})
             case "POST", []:
                 reason = request.json(_BackupParams).reason
-                return _progress_response(lambda _tell: self.keeper.create(reason))
+                return _progress_response(lambda _report: self.keeper.create(reason))
             case "GET", [name]:
-                return _file(await trio.to_thread.run_sync(self.keeper.folder.find, name))
+                return _file_response(await trio.to_thread.run_sync(self.keeper.folder.find, name))
             case "PUT", ["uploads", upload]:
                 return await self._receive(request, upload)
             case "POST", ["uploads", upload, "verify"]:
                 path = await trio.to_thread.run_sync(self.keeper.folder.received, upload)
                 keys = self._keys(request)
-                return _progress_response(lambda _tell: trio.to_thread.run_sync(_verify, path, keys))
+                return _progress_response(lambda _report: trio.to_thread.run_sync(_verify, path, keys))
             case "POST", ["uploads", upload, "restore"]:
                 path = await trio.to_thread.run_sync(self.keeper.folder.received, upload)
                 return self._restore(request, path, upload)
             case "POST", [name, "verify"]:
-                return _progress_response(lambda _tell: self._verify(name))
+                return _progress_response(lambda _report: self._verify(name))
             case "POST", [name, "restore"]:
                 return self._restore(request, await trio.to_thread.run_sync(self.keeper.folder.find, name))
         raise NotFound(NO_SUCH_RESOURCE)
@@ -87,7 +88,7 @@ class BackupHandler:
     async def _receive(self, request: Request, upload: str) -> Response:
         offset = request.query.number("offset")
         if offset is None:
-            raise BadRequest("offset is missing: say with offset=N where this part of the file begins")
+            raise BadRequest("offset is missing: pass offset=N, the position of this part in the file")
         try:
             length = await trio.to_thread.run_sync(self.keeper.folder.receive, upload, offset, request.body)
         except OSError as error:
@@ -129,7 +130,7 @@ def _verify(path: Path, keys: tuple[RecoveryKey, ...]) -> dict[str, Any]:
 
 
 def _verification(verified: archive.Verified) -> dict[str, Any]:
-    """Return the result without the contents, which include the CA's key."""
+    """Return the result without the backup's contents, which include the CA key."""
     return {"header": verified.header, "digest": verified.digest, "objects": verified.objects}
 
 
@@ -161,10 +162,10 @@ def _progress_response(work: Callable[[ReportStep], Awaitable[Any]]) -> StreamRe
 
 
 def _disk_error(error: OSError) -> Orchestr8Error:
-    return Unavailable(f"this master's disk: {error.strerror or error}; nothing was changed")
+    return Unavailable(f"disk error on this master: {error.strerror or error}; nothing was changed")
 
 
-def _file(path: Path) -> StreamResponse:
+def _file_response(path: Path) -> StreamResponse:
     async def run(send: Send) -> None:
         async with await trio.open_file(path, "rb") as file:
             while chunk := await file.read(_CHUNK_BYTES):

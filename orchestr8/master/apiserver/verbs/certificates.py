@@ -1,7 +1,7 @@
 """Approve or deny certificate signing requests (``kubectl certificate approve|deny``), and issue the certificates.
 
-The decision and the certificate are one write, so that no approved request waits for a signer. A request to an external
-signer only gets its decision here; the signer writes the certificate into the status.
+For built-in signers, the approval and the certificate are stored in one write, so an approved request never waits for a
+signer. For an external signer only the decision is stored, and the signer writes the certificate to the status.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _FINAL = (*DECISIONS, "Failed")
 
 
 async def decide(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
-    """Handle PUT and PATCH of /approval; only the conditions and annotations count."""
+    """Handle PUT and PATCH on /approval. Only the conditions and annotations are used."""
     options = write_options(request.query)
     content_type = patch_type(request, target.kind) if request.method == "PATCH" else ""
     body = await bodies.read_json(request.body) if content_type else await bodies.read(request)
@@ -72,28 +72,28 @@ def with_decision(
     trust: Trust,
     now: dt.datetime,
 ) -> CertificateSigningRequest:
-    """Return the request with these conditions, or ``old`` itself when nothing is new.
+    """Return the request with these conditions, or ``old`` itself if nothing changed. Raises Invalid.
 
-    A decision or a failure stays as it is; other conditions are the approver's own. Raises Invalid.
+    Existing Approved, Denied and Failed conditions are immutable. The approver may change any other condition.
     """
     final = {each.type: each for each in old.status.conditions if each.type in _FINAL}
     if len({each.type for each in conditions}) < len(conditions) or not all(each.type for each in conditions):
-        _refuse("each condition needs a type of its own")
-    wanted = {each.type: final.get(each.type) or _completed(each, old, now) for each in conditions} | final
+        _reject("each condition must have a unique, non-empty type")
+    wanted = {each.type: final.get(each.type) or _with_defaults(each, old, now) for each in conditions} | final
     if wanted.keys() >= set(DECISIONS) or any(each.status != "True" for each in wanted.values() if each.type in _FINAL):
-        _refuse("a request is either Approved or Denied, once, with status True")
+        _reject("a request may be either Approved or Denied, but not both, and the status must be True")
     if any(each.status not in ("True", "False", "Unknown") for each in wanted.values()):
-        _refuse("a condition's status is True, False or Unknown")
+        _reject("a condition's status must be True, False or Unknown")
     if wanted == {each.type: each for each in old.status.conditions}:
         return old
     new = msgspec.structs.replace(old, status=msgspec.structs.replace(old.status, conditions=tuple(wanted.values())))
-    is_due = "Approved" in wanted.keys() - final.keys() and "Failed" not in wanted
-    if not is_due or old.spec.signer_name not in signers.SIGNERS:
+    should_sign = "Approved" in wanted.keys() - final.keys() and "Failed" not in wanted
+    if not should_sign or old.spec.signer_name not in signers.SIGNERS:
         return new
-    return msgspec.structs.replace(new, status=_signed(new, trust, now))
+    return msgspec.structs.replace(new, status=_signed_status(new, trust, now))
 
 
-def _completed(
+def _with_defaults(
     condition: CertificateSigningRequestCondition, old: CertificateSigningRequest, now: dt.datetime
 ) -> CertificateSigningRequestCondition:
     condition = fill(condition, status="True", last_update_time=now)
@@ -102,12 +102,14 @@ def _completed(
     )
 
 
-def _refuse(why: str) -> NoReturn:
-    message = f"Invalid value: {why}"
+def _reject(reason: str) -> NoReturn:
+    message = f"Invalid value: {reason}"
     raise Invalid(f"status.conditions: {message}", (Cause("status.conditions", message),))
 
 
-def _signed(request: CertificateSigningRequest, trust: Trust, now: dt.datetime) -> CertificateSigningRequestStatus:
+def _signed_status(
+    request: CertificateSigningRequest, trust: Trust, now: dt.datetime
+) -> CertificateSigningRequestStatus:
     """Return the status with the certificate, or with the reason why it cannot be issued."""
     spec = request.spec
     try:

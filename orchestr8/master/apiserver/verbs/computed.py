@@ -1,4 +1,4 @@
-"""Serve the kinds that are computed when they are read, not stored: the metrics of nodes and pods, ComponentStatus."""
+"""Serve the kinds that are computed on read instead of stored: NodeMetrics, PodMetrics and ComponentStatus."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ _DEPRECATED = "v1 ComponentStatus is deprecated in v1.19+"
 
 
 async def metrics(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
-    """Return what nodes and pods use at the moment, for ``kubectl top`` and similar clients.
+    """Return the current usage of nodes or pods, for ``kubectl top`` and similar clients.
 
-    Names and labels come from the state, amounts from what the nodes have reported in the last minute. A node or pod
-    without amounts (just started, or silent) is left out, as in Kubernetes. Raises NotFound, and BadRequest for a
-    selector.
+    Names and labels come from the state, and usage from the nodes' reports in the last minute. As in Kubernetes, a node
+    or pod without data (because it just started or is not reporting) is omitted. Raises NotFound, or BadRequest for an
+    invalid selector.
     """
     measured = ResourceTarget(_MEASURED_KINDS[target.kind.kind], target.namespace, target.name)
     selected = parse_selection(measured, request.query)
@@ -47,15 +47,17 @@ async def metrics(deps: ApiDeps, target: ResourceTarget, request: Request) -> Re
 
 
 def components(deps: ApiDeps, target: ResourceTarget, request: Request) -> Response:
-    """Return the health of the store, the controllers and the scheduler: all work while the masters have a leader."""
+    """Return the health of the store, controllers and scheduler. All are healthy while the masters have a leader."""
     health = (
         ComponentCondition(type="Healthy", status="True", message="ok")
         if deps.quorum_fn()
-        else ComponentCondition(type="Healthy", status="False", error="the masters have no quorum: orchestr8 status")
+        else ComponentCondition(
+            type="Healthy", status="False", error="the masters have no quorum: run `orchestr8 status`"
+        )
     )
     selected = parse_selection(target, request.query)
-    every = (ComponentStatus(metadata=ObjectMeta(name=name), conditions=(health,)) for name in _COMPONENTS)
-    response = _response(deps, target, request, [each for each in every if selected.matches(each)])
+    statuses = (ComponentStatus(metadata=ObjectMeta(name=name), conditions=(health,)) for name in _COMPONENTS)
+    response = _response(deps, target, request, [each for each in statuses if selected.matches(each)])
     return msgspec.structs.replace(response, headers=warning_headers((_DEPRECATED,)))
 
 
@@ -105,7 +107,7 @@ def _window(usage: NodeUsage) -> str:
 
 
 def _response(deps: ApiDeps, target: ResourceTarget, request: Request, objects: Sequence[Object]) -> Response:
-    """Return the only object for a target with a name, or else a list or table. Raises NotFound."""
+    """Return the single object for a named target, and otherwise a list or table. Raises NotFound."""
     if target.name and not objects:
         raise NotFound(f'{target.resource} "{target.name}" not found')
     form = tables.requested_table(request)

@@ -1,4 +1,4 @@
-"""Turn an object into the text of the edit form and back, by ordinary requests with the caller's rights.
+"""Convert an object to and from the text of the edit form, using normal requests with the caller's permissions.
 
 GET  /orchestr8/v1/edit?path=PATH[&whole=true]   -> {text, resourceVersion}
 POST /orchestr8/v1/edit[?dryRun=All]             an ``Edit`` -> {before, after, object, warnings}
@@ -29,10 +29,10 @@ _ATTEMPTS = 5
 
 
 class Edit(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """Holds what the user has written: for the object at ``path``, or else for a new one in ``namespace``.
+    """The user's text for the object at ``path``, or for a new object in ``namespace`` if ``path`` is empty.
 
-    ``base`` is the text that the object had at ``resource_version``. A newer version with the same text, such as a new
-    status makes, is no conflict.
+    ``base`` is the object's text at ``resource_version``. A newer version with the same text, such as after a status
+    update, is not a conflict.
     """
 
     text: str
@@ -43,7 +43,7 @@ class Edit(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=Tr
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
-    """Raises BadRequest, Conflict, NotFound, and what the API refuses the requests with."""
+    """Handle a request. Raises BadRequest, Conflict, NotFound, or the errors of the underlying API requests."""
     client, query = ObjectClient(deps, call.api), call.request.query
     if call.rest or call.request.method not in ("GET", "POST"):
         raise NotFound(NO_SUCH_RESOURCE)
@@ -51,13 +51,13 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         live = await client.request(
             "GET", _target(deps, query.text("path")), resourceVersion=query.text("resourceVersion")
         )
-        text = await _text(live, whole=query.flag("whole"))
+        text = await _to_yaml(live, whole=query.flag("whole"))
         return Response(
             body=msgspec.json.encode({"text": text, "resourceVersion": live["metadata"]["resourceVersion"]})
         )
     edit = call.request.json(Edit)
     options = {"dryRun": query.text("dryRun"), "fieldManager": _MANAGER}
-    manifest = await run_in_thread_if_large(len(edit.text), partial(_only_object, edit.text))
+    manifest = await run_in_thread_if_large(len(edit.text), partial(_parse_single_object, edit.text))
     edited = _target(deps, edit.path) if edit.path else None
     target, document = client.place(manifest, edited.namespace if edited is not None else edit.namespace)
     if edited is None:
@@ -66,57 +66,59 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         raise BadRequest("apiVersion, kind, name and namespace identify the object and cannot be changed")
     else:
         before, written = await _replace(client, target, document, edit, options)
-    result = {"before": before, "after": await _text(written), "object": written, "warnings": client.warnings}
+    result = {"before": before, "after": await _to_yaml(written), "object": written, "warnings": client.warnings}
     return json_response(result)
 
 
 async def _replace(
     client: ObjectClient, target: ResourceTarget, document: Document, edit: Edit, options: dict[str, str]
 ) -> tuple[str, Document]:
-    """Return the text that the object had, and the object that has replaced it."""
+    """Replace the object. Return its previous text and the new object."""
     for _ in range(_ATTEMPTS):
         live = await client.request("GET", target)
-        before = await _text(live)
+        before = await _to_yaml(live)
         if edit.resource_version != live["metadata"]["resourceVersion"] and before != edit.base:
             break
         try:
             whole = with_server_part(document, live)
             return before, await client.request("PUT", target, whole, fieldValidation="Strict", **options)
-        except Refused as refusal:
-            if refusal.status != 409:
+        except Refused as error:
+            if error.status != 409:
                 raise
-    raise Conflict(f'{target.resource} "{target.name}" was changed by somebody else since you opened it')
+    raise Conflict(f'{target.resource} "{target.name}" was changed by another client since you opened it')
 
 
 def _target(deps: ApiDeps, path: str) -> ResourceTarget:
     target = resource_target(path, partial(KindCatalog().find, deps.store.view()))
     if target is None or not target.name or target.subresource:
-        raise BadRequest("path: give the API path of one object, such as /api/v1/namespaces/default/services/web")
+        raise BadRequest("path: must be the API path of one object, such as /api/v1/namespaces/default/services/web")
     return target
 
 
-def _only_object(text: str) -> manifest_text.Manifest:
+def _parse_single_object(text: str) -> manifest_text.Manifest:
     try:
         manifests = manifest_text.parse(text.encode(), "line")
     except manifest_text.ManifestError as error:
         raise BadRequest(error.message.replace("line:", "line ", 1).removeprefix("line  ")) from error
     if len(manifests) != 1:
-        raise BadRequest(f"the text has {len(manifests)} objects: give one, or apply a file with `orchestr8 apply`")
+        raise BadRequest(
+            f"the text has {len(manifests)} objects: enter exactly one, or apply a file with `orchestr8 apply`"
+        )
     if not isinstance(manifests[0].document["metadata"].get("annotations") or {}, dict):
-        raise BadRequest("metadata.annotations: give a map of keys to texts")
+        raise BadRequest("metadata.annotations: must be a map of strings")
     return manifests[0]
 
 
-async def _text(document: Document, *, whole: bool = False) -> str:
+async def _to_yaml(document: Document, *, whole: bool = False) -> str:
     if whole:
         shown = {**document, "metadata": {k: v for k, v in document["metadata"].items() if k != "managedFields"}}
     else:
-        shown = _readable(authored_part(document))
+        shown = _with_string_data(authored_part(document))
     return await run_in_thread_if_large(len(msgspec.json.encode(shown)), partial(yaml_values.dump, shown))
 
 
-def _readable(document: Document) -> Document:
-    """Return a Secret with the values that are text under ``stringData``, and any other object as it is."""
+def _with_string_data(document: Document) -> Document:
+    """Return a Secret with its text values moved to ``stringData``. Return any other object unchanged."""
     if (document.get("apiVersion"), document.get("kind")) != ("v1", "Secret"):
         return document
     texts: dict[str, Any] = {}

@@ -1,11 +1,11 @@
-"""Serve what administrators ask of a node's host.
+"""Serve administrators' requests to control a node's host.
 
-    POST /orchestr8/v1/nodes/NAME/reboot         {boot_id}: unless the host has booted since
-    POST /orchestr8/v1/nodes/NAME/start-master   {address, token}: the host joins as a master, too
-    POST /orchestr8/v1/nodes/NAME/stop-master    {}: of a removed master; its state and keys are deleted
-    POST /orchestr8/v1/nodes/NAME/stop-worker    {}: for good, with its pods
+    POST /orchestr8/v1/nodes/NAME/reboot         {boot_id}: reboot, unless the host has already rebooted since
+    POST /orchestr8/v1/nodes/NAME/start-master   {address, token}: also join the host as a master
+    POST /orchestr8/v1/nodes/NAME/stop-master    {}: stop a removed master and delete its state and keys
+    POST /orchestr8/v1/nodes/NAME/stop-worker    {}: permanently stop the worker and its pods
 
-The node's worker carries these out (worker/host_control.py).
+The node's worker performs the action (worker/host_control.py).
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")
 
 
 async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
-    """Pass an action to a node; ``rest`` is the path behind /orchestr8/v1/nodes.
+    """Forward an action to a node. ``rest`` holds the path segments after /orchestr8/v1/nodes.
 
-    Raises Forbidden, NotFound, Conflict, Unavailable, OutcomeUnknown and what the worker raises.
+    Raises Forbidden, NotFound, Conflict, Unavailable, OutcomeUnknown, or the worker's error.
     """
     if request.method != "POST" or len(rest) != 2 or rest[1] not in _ACTIONS:
         raise NotFound(NO_SUCH_RESOURCE)
     name, action = rest
     view = deps.store.view()
     if not is_admin(identity, view):
-        raise Forbidden(f'User "{identity.user}" may not reboot hosts or change their roles: administrators may')
+        raise Forbidden(f'User "{identity.user}" may not reboot hosts or change their roles: only administrators may')
     if view.get(Node, "", name) is None:
         raise NotFound(f'nodes "{name}" not found')
     params: dict[str, Any] = {**request.json(dict[str, str]), "action": action}
@@ -44,7 +44,7 @@ async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Id
         async with deps.sessions.open_stream(name, "host.control", params) as stream:
             await stream.receive()
     except NotFound as error:
-        raise Conflict(f"node {name} runs a version that cannot do this: upgrade it first") from error
+        raise Conflict(f"node {name} runs a version that does not support this action: upgrade it first") from error
     except trio.EndOfChannel as error:
         raise OutcomeUnknown(f"node {name} did not confirm {action}") from error
     return Response(body=b"{}")

@@ -1,9 +1,10 @@
-"""Send parts of images from an operator to a node: /orchestr8/v1/images, for administrators only.
+"""Serve /orchestr8/v1/images, through which administrators upload images to a node in parts.
 
     GET images/nodes                                        {nodes: [name]}           the ready nodes
-    PUT images/blobs/DIGEST?node=N&size=S&offset=O   bytes  {bytes, complete}         the part that begins at O
+    PUT images/blobs/DIGEST?node=N&size=S&offset=O   bytes  {bytes, complete}         the part that starts at O
 
-A part is passed to the node at once and is not stored here. An empty part only asks how much the node has.
+Each part is forwarded to the node immediately and is not stored on the master. An empty part only queries how many
+bytes the node has.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ _MESSAGE_BYTES = 256 * 1024
 
 
 async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
-    """Answer a request; ``rest`` is the path behind /orchestr8/v1/images.
+    """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/images.
 
-    Raises Forbidden, NotFound, BadRequest, Conflict and Unavailable.
+    Raises Forbidden, NotFound, BadRequest, Conflict or Unavailable.
     """
     if not is_admin(identity, deps.store.view()):
-        raise Forbidden(f'User "{identity.user}" may not load images: they end up on every node')
+        raise Forbidden(f'User "{identity.user}" may not load images: they are distributed to every node')
     match request.method, rest:
         case "GET", ["nodes"]:
             return json_response({"nodes": _ready_nodes(deps)})
@@ -38,7 +39,7 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
 async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:
     node, size, offset = request.query.text("node"), request.query.number("size"), request.query.number("offset") or 0
     if not node or not size:
-        raise BadRequest("node or size is missing: give node=NAME&size=BYTES, where size is that of the whole blob")
+        raise BadRequest("node or size is missing: pass node=NAME&size=BYTES, with the size of the whole blob")
     params = {"digest": digest, "size_bytes": size, "offset": offset}
     async with deps.sessions.open_stream(node, "image.blob.put", params) as stream:
         try:
@@ -46,12 +47,12 @@ async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:
                 await stream.send(request.body[start : start + _MESSAGE_BYTES])
             await stream.send_eof()
         except trio.BrokenResourceError:
-            pass  # the node has refused the part: its answer says why
+            pass  # the node rejected the part; its response has the reason
         try:
             progress = await stream.receive()
         except trio.EndOfChannel as error:
             raise Unavailable(
-                f"node {node} did not confirm the part: send an empty part to ask how much it has"
+                f"node {node} did not confirm the part: send an empty part to query how much it has received"
             ) from error
     return json_response(progress)
 

@@ -1,10 +1,10 @@
-"""Tell how long the certificates of Ingresses and Gateways are valid.
+"""Report the validity periods of the certificates of Ingresses and Gateways.
 
     GET /orchestr8/v1/ingress-certificates[/NAMESPACE]
     GET /orchestr8/v1/gateway-certificates[/NAMESPACE]
 
-Every client of a site is shown these dates, so the right to list Ingresses or Gateways is enough, and no page has to
-fetch a Secret with its private key.
+Every visitor to a site can see these dates, so permission to list Ingresses or Gateways is enough. The dashboard
+therefore never has to fetch a Secret that contains a private key.
 """
 
 from __future__ import annotations
@@ -24,36 +24,38 @@ from orchestr8.pki.acme import validity
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
-    """Return ``validFrom`` and ``validUntil`` for each namespace/secret, or null if it holds no certificate."""
+    """Return ``validFrom`` and ``validUntil`` for each namespace/secret, or null if it has no certificate."""
     namespace = _allowed_namespace(call, "networking.k8s.io", "ingresses")
     view = deps.store.view()
-    named = {
+    secrets = {
         (ingress.metadata.namespace, tls.secret_name)
         for ingress in view.list(Ingress, namespace or None)
         for tls in ingress.spec.tls
         if tls.secret_name
     }
-    dates = {"/".join(key): _dates(view.get(Secret, *key)) for key in sorted(named)}
+    dates = {"/".join(key): _dates(view.get(Secret, *key)) for key in sorted(secrets)}
     return json_response(dates)
 
 
 async def answer_for_gateways(deps: ApiDeps, call: Call) -> Response:
-    """Return the same for the listeners of Gateways. A Secret that they may not refer to counts as no certificate."""
+    """Return the same for Gateway listeners. A Secret that a Gateway may not reference is reported as null."""
     namespace = _allowed_namespace(call, GROUP, "gateways")
     view = deps.store.view()
     dates: dict[str, dict[str, Any] | None] = {}
     for gateway in (each for each in objects.gateways(view) if namespace in ("", each.namespace)):
-        for named in (each for listener in gateway.spec.listeners for each in listener.tls.certificate_refs):
-            place = named.namespace or gateway.namespace
-            if references.kind_text(named) == "Secret" and references.grant_fault(view, gateway, named) is None:
-                dates[f"{place}/{named.name}"] = _dates(view.get(Secret, place, named.name))
+        for reference in (each for listener in gateway.spec.listeners for each in listener.tls.certificate_refs):
+            secret_namespace = reference.namespace or gateway.namespace
+            if references.kind_text(reference) == "Secret" and references.grant_fault(view, gateway, reference) is None:
+                dates[f"{secret_namespace}/{reference.name}"] = _dates(
+                    view.get(Secret, secret_namespace, reference.name)
+                )
             else:
-                dates.setdefault(f"{place}/{named.name}", None)
+                dates.setdefault(f"{secret_namespace}/{reference.name}", None)
     return json_response(dates)
 
 
 def _allowed_namespace(call: Call, group: str, plural: str) -> str:
-    """Return the namespace that is asked about, or "" for all. Raises NotFound and Forbidden."""
+    """Authorize the request and return its namespace, or "" for all. Raises NotFound or Forbidden."""
     if call.request.method != "GET" or len(call.rest) > 1:
         raise NotFound(NO_SUCH_RESOURCE)
     namespace = "".join(call.rest)

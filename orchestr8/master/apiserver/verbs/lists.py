@@ -1,9 +1,10 @@
-"""List the objects of a collection at the requested revision, in pages, whole, as a table or as metadata.
+"""List a collection at the requested revision, optionally paginated, as objects, a table or metadata.
 
-Without a resourceVersion, the list is linearizable; "0" answers from memory; N answers with a state at least that new.
-A list that ``limit`` cuts continues at the revision of its first page, rebuilt from the history, so that all pages
-together are one snapshot. When the history is gone, or after LIST_CONTINUE_SECONDS, the client gets 410 Expired, with a
-token to continue in the newest state. Objects are stored as JSON, so a list only joins their bytes.
+Without a resourceVersion the list is linearizable; "0" is served from local state; N returns a state at least that new.
+A list truncated by ``limit`` continues at the revision of its first page, reconstructed from the history, so all pages
+form one snapshot. Once that history is discarded, or after LIST_CONTINUE_SECONDS, the client gets 410 Expired with a
+token that continues in the latest state. Objects are stored as JSON, so building a list only concatenates bytes.
+
 Source: Kubernetes, "API Concepts", sections on resource versions and chunking.
 """
 
@@ -37,14 +38,14 @@ from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
-_SINGLE_WRITE_BYTES = 1 * limits.MIB  # a longer list is written in chunks, to hold only references to its objects
+_SINGLE_WRITE_BYTES = 1 * limits.MIB  # larger lists are streamed in chunks instead of being copied whole
 _CHUNK_BYTES = 256 * limits.KIB
 
 
 class _ContinueToken(msgspec.Struct, frozen=True, array_like=True):
-    """Say where the next page starts: after (namespace, name) at ``revision``, or in the newest state for 0.
+    """Start of the next page: after (namespace, name) at ``revision``, or in the latest state if that is 0.
 
-    ``expires_at``: in seconds of Unix time; 0 in the tokens of the first release, which ignores it in ours.
+    ``expires_at`` is a Unix time in seconds. It is 0 in tokens from the first release, which ignores the field.
     """
 
     revision: int
@@ -60,7 +61,7 @@ class ListPage:
 
 
 async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Request) -> AnyResponse:
-    """Return the selected objects, or one page of them. Raises BadRequest, Invalid and Expired."""
+    """Return the selected objects, or one page of them. Raises BadRequest, Invalid or Expired."""
     selected = parse_selection(target, request.query)
     metadata_form = requested_metadata(request, of_list=True)
     page = await _page(deps, await _view(deps, request.query), selected, request.query)
@@ -75,7 +76,7 @@ async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Reques
     head += codec.encode(page.meta) + b',"items":['
     if sum(map(len, items)) <= _SINGLE_WRITE_BYTES:
         items = items or [b""]
-        items[0] = head + items[0]  # so that the whole is copied only once
+        items[0] = head + items[0]  # so that the whole body is copied only once
         items[-1] += b"]}"
         return Response(body=b",".join(items))
 
@@ -93,7 +94,7 @@ async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Reques
 
 
 async def _view(deps: ApiDeps, query: Query) -> View:
-    """Return the state that the client asks for. It may change at the next await, so the caller must use it before."""
+    """Return the state that the client requested. It may change at the next await, so use it before then."""
     revision, match, token = query.text("resourceVersion"), query.text("resourceVersionMatch"), query.text("continue")
     if match not in ("", "Exact", "NotOlderThan"):
         raise Invalid(f"resourceVersionMatch: {match!r} is not one of Exact, NotOlderThan")
@@ -114,7 +115,7 @@ async def _view(deps: ApiDeps, query: Query) -> View:
     number = parse_revision(revision)
     await catch_up(deps.store, number)
     if match == "Exact":
-        return _view_at(deps.store.view(), number, f"resourceVersion {number} is older than the history kept")
+        return _view_at(deps.store.view(), number, f"resourceVersion {number} is older than the retained history")
     return deps.store.view()
 
 
@@ -130,8 +131,9 @@ def _snapshot(view: View, position: _ContinueToken, now_seconds: int) -> View:
         with suppress(Expired):
             return view.at(position.revision)
     raise Expired(
-        "The provided continue parameter is too old: list again without it, or go on with the one given here to see"
-        " the rest as it is now",
+        "The provided continue parameter is too old: start a new list without it, or use the token in this response "
+        "to"
+        " list the remaining objects in their current state",
         _format_token(_ContinueToken(0, position.namespace, position.name)),
     )
 
@@ -168,4 +170,4 @@ def _parse_token(text: str) -> _ContinueToken:
         padded = text + "=" * (-len(text) % 4)
         return msgspec.json.decode(base64.b64decode(padded, altchars=b"-_", validate=True), type=_ContinueToken)
     except (binascii.Error, msgspec.DecodeError, ValueError) as error:
-        raise BadRequest("the continue parameter does not come from a list of this cluster") from error
+        raise BadRequest("invalid continue parameter: it was not issued by this cluster") from error

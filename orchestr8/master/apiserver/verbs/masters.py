@@ -1,15 +1,15 @@
-"""List the masters of the cluster for operators, and change one at a time.
+"""List the cluster's masters, and change their membership one at a time.
 
-    GET  /orchestr8/v1/masters                       who they are, and how far each has replicated
-    POST /orchestr8/v1/masters                       {name, address, held}: add one, as a learner
+    GET  /orchestr8/v1/masters                       the masters and their replication progress
+    POST /orchestr8/v1/masters                       {name, address, held}: add a master as a learner
     POST /orchestr8/v1/masters/NAME/promote          make it a voter
     POST /orchestr8/v1/masters/NAME/demote           {force}
     POST /orchestr8/v1/masters/NAME/remove           {force}
     POST /orchestr8/v1/masters/NAME/move             {address}
     POST /orchestr8/v1/masters/transfer-leadership   {to}: the new leader; "" for the master with the most complete log
 
-Any master answers and passes the change to the leader. A POST returns the list after the change. A change that would
-cost the quorum, or that comes too early, is refused with 409 and the reason.
+Any master accepts a change and forwards it to the leader. A POST returns the updated list. A change that would lose the
+quorum, or that is requested too early, is rejected with 409 and the reason.
 """
 
 from __future__ import annotations
@@ -51,9 +51,9 @@ class _TransferParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 async def answer(deps: ApiDeps, request: Request, rest: Sequence[str]) -> Response:
-    """Answer a request; ``rest`` has the parts of the path behind ``masters``.
+    """Handle a request. ``rest`` holds the path segments after ``masters``.
 
-    Raises what the store raises, BadRequest and NotFound.
+    Raises BadRequest, NotFound, or the store's errors.
     """
     match request.method, *rest:
         case "GET" | "HEAD", *more if not more:

@@ -1,7 +1,7 @@
-"""Implement get, create, update, patch, delete and deletecollection of stored objects, and of /status and /finalize.
+"""Get, create, update, patch, delete and deletecollection for stored objects, including /status and /finalize.
 
-admission/ and api.deletion decide what is written, writes.py stores it. Lists and watches are in lists.py and watch.py,
-the other subresources in subresources.py.
+admission/ and api.deletion decide what is written, and writes.py stores it. Lists are in lists.py, watches in watch.py,
+and the other subresources in subresources.py.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 _CONCURRENT_DELETES = 32
-_PODS_ARE_KEPT = (
+_ORPHANED_PODS_WARNING = (
     "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set"
     " propagationPolicy=Orphan to suppress this warning"
 )
@@ -88,7 +88,7 @@ class ObjectHandler:
         self._ranges = ServiceRanges.parse(deps.service_cidr, deps.node_port_range, deps.cluster_cidr)
 
     async def get(self, target: ResourceTarget, request: Request) -> Response:
-        """Return an object, linearizable; with ``resourceVersion=0``, as this master has it."""
+        """Return an object. The read is linearizable, or served from local state with ``resourceVersion=0``."""
         revision = request.query.text("resourceVersion")
         if revision:
             await catch_up(self._deps.store, parse_revision(revision))
@@ -106,7 +106,7 @@ class ObjectHandler:
         return Response(body=table, content_type=form.content_type)
 
     async def create(self, target: ResourceTarget, request: Request) -> Response:
-        """Create an object. The ClusterSettings always exist: creating them sets their first values."""
+        """Create an object. The ClusterSettings always exist, so creating them sets their initial values."""
         options = write_options(request.query)
         body = await bodies.read(request)
         writer = writer_of(target, request, self._deps.clock.now())
@@ -163,11 +163,11 @@ class ObjectHandler:
         if content_type == patches.APPLY_PATCH:
             return await self._apply(target, request, options)
         body = await bodies.read_json(request.body)
-        names_managers = b"managedFields" in request.body  # otherwise they need not be converted to JSON and back
+        mentions_managers = b"managedFields" in request.body  # if not, skip their round trip through JSON
         warnings: set[str] = set()
 
         def propose(old: Object) -> Object:
-            if not names_managers:
+            if not mentions_managers:
                 old = with_metadata(old, managed_fields=())
             new, unknown = local_conversion.read_patched(target, old, content_type, body.value)
             warnings.update(options.unknown_field_warnings(target.kind, unknown, body.duplicates))
@@ -176,7 +176,7 @@ class ObjectHandler:
         return await self._change(target, request, options, warnings, _propose_in_thread(request, propose))
 
     async def _apply(self, target: ResourceTarget, request: Request, options: WriteOptions) -> Response:
-        """Handle server-side apply, which also creates a missing object."""
+        """Handle server-side apply, which creates the object if it does not exist."""
         writer = writer_of(target, request, self._deps.clock.now())
         force = request.query.flag("force")
         body = await bodies.read_config(request.body)
@@ -195,13 +195,13 @@ class ObjectHandler:
                 raise
         new = await propose(None)
         if new.metadata.uid:
-            raise Conflict(f"{target.resource} {target.name}: the body gives a uid, but no such object was found")
+            raise Conflict(f"{target.resource} {target.name}: the body specifies a uid, but no such object was found")
         kind = target.kind
         attributes = Attributes("create", kind.group, kind.plural, namespace=target.namespace, name=target.name)
         authorization.check(request.identity, attributes, self._deps.store.view())
         try:
             return await self._create(target, request, options, warnings, with_metadata(new, name=target.name))
-        except AlreadyExists:  # another client has created it in the meantime
+        except AlreadyExists:  # another client created it in the meantime
             return await self._change(target, request, options, warnings, propose)
 
     async def delete(self, target: ResourceTarget, request: Request) -> Response:
@@ -213,8 +213,8 @@ class ObjectHandler:
             )
         if written.gone and isinstance(written.obj, Pod):
             return Response(body=await writes.encode_object(deletion.mark(written.obj, 0, self._deps.clock.now())))
-        is_silent = options.propagation_policy is None and options.orphan_dependents is None
-        warnings = [_PODS_ARE_KEPT] if is_silent and isinstance(written.obj, Job) else []
+        has_no_policy = options.propagation_policy is None and options.orphan_dependents is None
+        warnings = [_ORPHANED_PODS_WARNING] if has_no_policy and isinstance(written.obj, Job) else []
         return Response(body=written.json, headers=warning_headers(warnings))
 
     async def delete_object(
@@ -227,22 +227,22 @@ class ObjectHandler:
         prepare: Callable[[Any], Any] = lambda old: old,
         spend: Callable[[Any, View], tuple[Object, ...]] = lambda old, view: (),
     ) -> Written:
-        """Delete one object. Raises NotFound, Conflict, Forbidden and Invalid.
+        """Delete one object. Raises NotFound, Conflict, Forbidden or Invalid.
 
-        ``prepare(old)`` returns the object in its last state. ``spend(old, view)`` returns what the deletion is charged
-        to, as in ``ChargedWrite``.
+        ``prepare(old)`` returns the object's final state. ``spend(old, view)`` returns the objects that the deletion is
+        charged to, as in ``ChargedWrite``.
         """
         check_deletable(target)
         deletion.propagation(options)
         chain = self.admission(target, identity, dry_run=dry_run)
-        replaced: list[ClusterSettings] = []  # the last one is the deleted object
+        replaced: list[ClusterSettings] = []  # the last entry is the deleted object
 
         async def decide(old: Any, view: View) -> Object | Removed | ChargedWrite:
             await chain.delete(old, view)
-            meant = (
+            effective = (
                 change(options, propagation_policy="Orphan") if deletion.orphans_by_default(old, options) else options
             )
-            outcome = deletion.delete(prepare(old), meant, chain.context.now)
+            outcome = deletion.delete(prepare(old), effective, chain.context.now)
             if not isinstance(outcome, MarkedForDeletion) and isinstance(old, ClusterSettings):
                 replaced.append(old)
                 return cluster_settings.reset_settings(old, view, chain.context)
@@ -263,11 +263,11 @@ class ObjectHandler:
         failures: list[Orchestr8Error] = []
 
         async def delete(item: StoredObject) -> None:
-            one = ResourceTarget(target.kind, item.key.namespace, item.key.name)
+            item_target = ResourceTarget(target.kind, item.key.namespace, item.key.name)
             try:
-                await self.delete_object(one, options, request.identity, dry_run=dry_run)
+                await self.delete_object(item_target, options, request.identity, dry_run=dry_run)
             except NotFound:
-                pass  # another client has deleted it
+                pass  # another client already deleted it
             except Orchestr8Error as error:
                 failures.append(error)
 
@@ -290,7 +290,7 @@ class ObjectHandler:
         chain = self.admission(target, request.identity, dry_run=options.dry_run)
         writer = writer_of(target, request, chain.context.now)
         admission_warnings: set[str] = set()
-        deleted: list[Object] = []  # the object's last state, if this write deletes it
+        deleted: list[Object] = []  # the object's final state, if this write deletes it
 
         async def decide(old: Any, view: View) -> Object | Removed:
             proposed = await propose(old)
@@ -308,7 +308,8 @@ class ObjectHandler:
             return await managed_fields.resolve_other_versions(self._deps, target, old, new, writer, force)  # type: ignore[no-any-return]
 
         written = await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
-        # The client that removes the last finalizer must see the object without it: otherwise it cleans up again.
+        # The client that removes the last finalizer must get the object back without it, or it would repeat its
+        # cleanup.
         body = await writes.encode_object(deleted[-1]) if written.gone else written.json
         return Response(body=body, headers=warning_headers(sorted({*warnings, *admission_warnings})))
 
@@ -324,7 +325,7 @@ class ObjectHandler:
 def _propose_in_thread(
     request: Request, propose: Callable[[Any], Object]
 ) -> Callable[[Object | None], Awaitable[Object]]:
-    """Return ``propose``, which makes the new object from the old one and the body, run in a thread for large ones."""
+    """Wrap ``propose``, which builds the new object from the old one, to run in a thread for large objects."""
 
     async def proposed(old: Object | None) -> Object:
         size_bytes = len(request.body) + (codec.size(old) if old is not None else 0)
@@ -333,13 +334,13 @@ def _propose_in_thread(
     return proposed
 
 
-async def _for_each(objects: list[StoredObject], do: Callable[[StoredObject], Coroutine[Any, Any, None]]) -> None:
-    """Call ``do`` for each object, a limited number at once; concurrent deletes share log entries."""
+async def _for_each(objects: list[StoredObject], action: Callable[[StoredObject], Coroutine[Any, Any, None]]) -> None:
+    """Call ``action`` for each object, with limited concurrency. Concurrent deletes share log entries."""
     limiter = trio.CapacityLimiter(_CONCURRENT_DELETES)
 
     async def run(item: StoredObject) -> None:
         async with limiter:
-            await run_fairly(do(item))
+            await run_fairly(action(item))
 
     async with trio.open_nursery() as nursery:
         for item in objects:
@@ -347,9 +348,10 @@ async def _for_each(objects: list[StoredObject], do: Callable[[StoredObject], Co
 
 
 def patch_type(request: Request, kind: Kind) -> str:
-    """Return the content type of a patch. Raises HttpError 415, as clients of server-side apply expect it."""
+    """Return the content type of a patch. Raises HttpError 415, which server-side apply clients expect."""
     content_type = bodies.media_type(request.headers.get("content-type", ""))
-    # Strategic merge needs the models of built-in kinds; clients that get 415 for a custom one use another merge.
+    # Strategic merge needs the models of built-in kinds. On a 415 for a custom kind, clients fall back to another patch
+    # type.
     is_custom = isinstance(kind, CustomKind)
     accepted = [each for each in patches.CONTENT_TYPES if not (is_custom and each == patches.STRATEGIC_MERGE_PATCH)]
     if content_type not in accepted:

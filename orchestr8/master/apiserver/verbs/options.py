@@ -1,4 +1,4 @@
-"""Read the options of a write: dry run, field validation, the field manager; and format warnings for its response."""
+"""Parse write options (dry run, field validation, field manager) and format response warnings."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 _MAX_WARNINGS = 32
 _WARNING_CHARS = 512
 _MANAGER_CHARS = 128
-_NOT_PLAIN = re.compile("[^ -~]")
+_NON_PRINTABLE = re.compile("[^ -~]")
 
 
 class WriteOptions(msgspec.Struct, frozen=True):
-    """Hold the options of a write; ``validation`` is Strict, Warn or Ignore."""
+    """Options of a write. ``validation`` is Strict, Warn or Ignore."""
 
     dry_run: bool
     validation: str
 
     def unknown_field_warnings(self, kind: Kind, unknown: Iterable[str], duplicates: Iterable[str]) -> list[str]:
-        """Return warnings for unknown and duplicate fields. Raises BadRequest when validation is Strict."""
+        """Return warnings for unknown and duplicate fields. Raises BadRequest instead if validation is Strict."""
         errors = codec.strict_errors(unknown, duplicates)
         if errors and self.validation == "Strict":
             raise BadRequest(
@@ -42,9 +42,9 @@ class WriteOptions(msgspec.Struct, frozen=True):
         return errors if self.validation == "Warn" else []
 
     def applied_duplicate_warnings(self, kind: Kind, body: bodies.Body) -> list[str]:
-        """Return warnings for the duplicate keys of an applied configuration, by their lines if it is YAML.
+        """Return warnings for duplicate keys in an apply configuration, with line numbers for YAML.
 
-        Raises BadRequest when validation is Strict.
+        Raises BadRequest instead if validation is Strict.
         """
         if not body.repeated_lines:
             return self.unknown_field_warnings(kind, (), body.duplicates)
@@ -57,14 +57,14 @@ class WriteOptions(msgspec.Struct, frozen=True):
 
 
 def writer_of(target: ResourceTarget, request: Request, now: dt.datetime) -> FieldManager:
-    """Return the field manager: ``fieldManager``, or else the client's name from its user agent.
+    """Return the field manager: ``fieldManager``, or by default the client name from the user agent.
 
-    Raises Invalid for options that contradict each other.
+    Raises Invalid for conflicting options.
     """
     is_apply = bodies.media_type(request.headers.get("content-type", "")) == APPLY_PATCH and request.method == "PATCH"
     manager = request.query.text("fieldManager")
     if len(manager) > _MANAGER_CHARS or not manager.isprintable():
-        raise Invalid(f"fieldManager: {manager[:40]!r}: at most {_MANAGER_CHARS} printable characters")
+        raise Invalid(f"fieldManager: {manager[:40]!r}: must be at most {_MANAGER_CHARS} printable characters")
     if is_apply and not manager:
         raise Invalid("fieldManager: Required value: is required for apply patch")
     if not is_apply and request.query.text("force"):
@@ -80,7 +80,7 @@ def writer_of(target: ResourceTarget, request: Request, now: dt.datetime) -> Fie
 
 
 def write_options(query: Query) -> WriteOptions:
-    """Read the options from the query. Raises Invalid for values that Kubernetes does not know."""
+    """Parse the options in the query. Raises Invalid for unsupported values."""
     validation = query.text("fieldValidation") or "Warn"
     if validation not in ("Strict", "Warn", "Ignore"):
         raise Invalid(f"fieldValidation: {validation[:40]!r} is not one of Ignore, Strict, Warn")
@@ -88,7 +88,7 @@ def write_options(query: Query) -> WriteOptions:
 
 
 async def delete_options(request: Request) -> tuple[DeleteOptions, bool]:
-    """Return the options of a DELETE, and whether it is a dry run; the body's options override the query's."""
+    """Return the options of a DELETE and whether it is a dry run. Options in the body override the query."""
     query = request.query
     options = DeleteOptions()
     if request.body:
@@ -111,7 +111,7 @@ async def delete_options(request: Request) -> tuple[DeleteOptions, bool]:
 
 
 async def is_dry_run(request: Request) -> bool:
-    """Return whether a request is a dry run, by its query or by the options in the body of a delete or eviction."""
+    """Return whether a request is a dry run, according to its query or the body of a delete or eviction."""
     if request.query.text("dryRun"):
         return True
     if not request.body or (request.method != "DELETE" and not request.path.endswith("/eviction")):
@@ -119,23 +119,23 @@ async def is_dry_run(request: Request) -> bool:
     try:
         options = await bodies.read_object(request)
     except Orchestr8Error:
-        return False  # such a request is refused
+        return False  # the request is rejected anyway
     options = options.get("deleteOptions", options)
     return isinstance(options, dict) and bool(options.get("dryRun"))
 
 
 def warning_headers(warnings: Iterable[str]) -> Headers:
-    """Return RFC 7234 ``Warning`` headers as kubectl prints them, without characters that headers cannot have."""
+    """Return RFC 7234 ``Warning`` headers for kubectl to print, replacing characters that headers do not allow."""
     headers: list[tuple[str, str]] = []
     for warning in list(warnings)[:_MAX_WARNINGS]:
-        text = _NOT_PLAIN.sub("?", warning[:_WARNING_CHARS])
+        text = _NON_PRINTABLE.sub("?", warning[:_WARNING_CHARS])
         escaped = text.replace("\\", "\\\\").replace('"', '\\"')
         headers.append(("warning", f'299 - "{escaped}"'))
     return tuple(headers)
 
 
 def _grace_seconds(query: Query) -> int | None:
-    """Parse the grace period, which alone among the numbers of a query may be negative."""
+    """Parse the grace period, which is the only numeric query parameter that may be negative."""
     text = query.text("gracePeriodSeconds")
     return int(text) if re.fullmatch("-[0-9]{1,18}", text) else query.number("gracePeriodSeconds")
 

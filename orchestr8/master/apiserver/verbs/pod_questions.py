@@ -1,7 +1,7 @@
-"""Answer questions about one pod, for whoever may read it.
+"""Diagnostics for one pod, available to users who may read it.
 
-GET /orchestr8/v1/why/NAMESPACE/POD      why it does not run, or why it is on its node
-GET /orchestr8/v1/reach/NAMESPACE/POD    who may talk to it, and to whom it may talk
+GET /orchestr8/v1/why/NAMESPACE/POD      why it is not running, or why it was placed on its node
+GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which pods it can connect to
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from orchestr8.problems import problem_json
 
 
 async def why(deps: ApiDeps, call: Call) -> Response:
-    """Explain a pod. What the answer tells of nodes and of others' pods needs the right to list them.
+    """Explain a pod's state. Details about nodes and other pods require permission to list them.
 
-    The right to get the path gives the whole answer too, as the role of viewers has it.
+    Permission to get the path itself, which the viewer role has, also gives the full response.
     """
-    namespace, name = await _pod_asked_for(deps, call)
+    namespace, name = await _requested_pod(deps, call)
     has_path = call.may(Attributes("get", path=call.request.path))
     if not has_path:
         call.require(Attributes("get", resource="pods", namespace=namespace, name=name))
@@ -38,37 +38,37 @@ async def why(deps: ApiDeps, call: Call) -> Response:
     now, view = deps.clock.now(), deps.store.view()
     explanation = explain.explain(view, namespace, name, now)
     pod = view.get(Pod, namespace, name)
-    assert pod is not None  # else explain had raised
+    assert pod is not None  # explain() would have raised
     if not sees_cluster:
         explanation = explain.without_others(explanation, pod.spec.node_name)
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
-    shown = problem_json(problem.id, problem) if problem is not None else None
-    return json_response({"text": text, "explanation": explanation, "problem": shown})
+    problem_data = problem_json(problem.id, problem) if problem is not None else None
+    return json_response({"text": text, "explanation": explanation, "problem": problem_data})
 
 
 async def reach(deps: ApiDeps, call: Call) -> Response:
-    """List a pod's peers in the namespaces whose pods and policies the caller may list."""
-    namespace, name = await _pod_asked_for(deps, call)
-    for right in _rights_to_see_peers(namespace):
-        call.require(right)
+    """List a pod's peers in the namespaces where the caller may list pods and network policies."""
+    namespace, name = await _requested_pod(deps, call)
+    for permission in _peer_permissions(namespace):
+        call.require(permission)
 
     def is_visible(other: str) -> bool:
-        return all(map(call.may, _rights_to_see_peers(other)))
+        return all(map(call.may, _peer_permissions(other)))
 
-    around = neighbourhood_of(deps.store.view(), namespace, name, is_visible)
-    answer = msgspec.to_builtins(await run_within_cpu_limit(partial(reach_of, around), "the NetworkPolicies"))
-    return json_response({**answer, "allNamespaces": is_visible("")})
+    neighbourhood = neighbourhood_of(deps.store.view(), namespace, name, is_visible)
+    result = msgspec.to_builtins(await run_within_cpu_limit(partial(reach_of, neighbourhood), "the NetworkPolicies"))
+    return json_response({**result, "allNamespaces": is_visible("")})
 
 
-def _rights_to_see_peers(namespace: str) -> tuple[Attributes, ...]:
+def _peer_permissions(namespace: str) -> tuple[Attributes, ...]:
     return (
         Attributes("list", resource="pods", namespace=namespace),
         Attributes("list", "networking.k8s.io", "networkpolicies", namespace=namespace),
     )
 
 
-async def _pod_asked_for(deps: ApiDeps, call: Call) -> tuple[str, str]:
+async def _requested_pod(deps: ApiDeps, call: Call) -> tuple[str, str]:
     if call.request.method not in ("GET", "HEAD") or len(call.rest) != 2:
         raise NotFound(NO_SUCH_RESOURCE)
     if not accepts_stale(call.request):

@@ -1,4 +1,4 @@
-"""Serve /orchestr8/v1/problems: the one list of problems, as far as the caller may read what they are about."""
+"""Serve /orchestr8/v1/problems: the cluster's problems, limited to objects that the caller may read."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.problems import Problem, problem_json
 
-_SENT = 1_000
+_MAX_PROBLEMS = 1_000
 _STATUS = Attributes(verb="get", path="/orchestr8/v1/status")
-_LISTS_OF_STATUS = ("alarms", "problems", "warnings")
+_PROBLEM_KEYS = ("alarms", "problems", "warnings")
 _KINDS = {kind.singular: kind for kind in kinds.KINDS}
 
 
@@ -29,26 +29,29 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
 
 
 async def visible_problems(deps: ApiDeps, call: Call, namespace: str = "") -> dict[str, Any]:
-    """Return the caller's problems, JSON-able. Whoever may read the status gets all, and the rest of the status."""
-    recent, is_whole = await deps.recent_status_fn(), call.may(_STATUS)
+    """Return the problems visible to the caller, as JSON-compatible data.
+
+    A caller who may read the cluster status gets all problems and the rest of the status.
+    """
+    recent, sees_all = await deps.recent_status_fn(), call.may(_STATUS)
     may = functools.cache(call.may)
-    seen = {
+    visible = {
         id_: problem
         for id_, problem in recent.problems.items()
-        if (not namespace or problem.subject.namespace == namespace) and (is_whole or _is_visible(problem, may))
+        if (not namespace or problem.subject.namespace == namespace) and (sees_all or _is_visible(problem, may))
     }
-    status = {name: value for name, value in recent.status.items() if name not in _LISTS_OF_STATUS}
+    status = {name: value for name, value in recent.status.items() if name not in _PROBLEM_KEYS}
     return {
-        "problems": [problem_json(id_, problem) for id_, problem in islice(seen.items(), _SENT)],
-        "total": len(seen),
+        "problems": [problem_json(id_, problem) for id_, problem in islice(visible.items(), _MAX_PROBLEMS)],
+        "total": len(visible),
         "at": recent.at,
-        "whole": is_whole,
-        "status": status if is_whole else None,
+        "whole": sees_all,
+        "status": status if sees_all else None,
     }
 
 
 def _is_visible(problem: Problem, may: Callable[[Attributes], bool]) -> bool:
-    """Return whether the caller could find this out himself. The cause of a problem of pods quotes their status."""
+    """Return whether the caller could discover this problem directly. Pod problems quote the pods' status."""
     kind_name, namespace, name = problem.subject.kind, problem.subject.namespace, problem.subject.name
     if not namespace:
         return False

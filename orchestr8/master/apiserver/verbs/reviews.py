@@ -1,8 +1,7 @@
-"""Answer the reviews behind ``kubectl auth``: whoami, can-i, can-i --list, and the same for other users.
+"""Handle the reviews behind ``kubectl auth``: whoami, can-i and can-i --list, for the caller or another user.
 
-Stores nothing.
+Nothing is stored. The results use the same rules as request authorization (authorization.py).
 
-The answers follow the rules that requests are authorized by (access/).
 Source: the Kubernetes API reference, "Authorization Resources".
 """
 
@@ -39,7 +38,7 @@ from orchestr8.store.view import View
 
 
 async def review(target: ResourceTarget, request: Request, identity: Identity, view: View) -> Response:
-    """Answer a review. Raises BadRequest and Invalid."""
+    """Handle a review. Raises BadRequest or Invalid."""
     request_object: Any = codec.from_builtins(target.kind.kind, await bodies.read_object(request))
     match request_object:
         case SelfSubjectReview():
@@ -50,18 +49,18 @@ async def review(target: ResourceTarget, request: Request, identity: Identity, v
         case SelfSubjectAccessReview():
             status = _access_status(request_object.spec, identity, view)
         case SubjectAccessReview():
-            status = _access_status(request_object.spec, _identity_in(request_object.spec), view)
+            status = _access_status(request_object.spec, _identity_from_spec(request_object.spec), view)
         case LocalSubjectAccessReview():
             attributes = request_object.spec.resource_attributes
             if attributes is None or attributes.namespace != target.namespace:
                 raise Invalid(f"spec.resourceAttributes.namespace: must be {target.namespace}, as in the path")
-            status = _access_status(request_object.spec, _identity_in(request_object.spec), view)
+            status = _access_status(request_object.spec, _identity_from_spec(request_object.spec), view)
         case SelfSubjectRulesReview():
             status = _rules_status(identity, request_object.spec.namespace or "", view)
     return Response(201, codec.encode(msgspec.structs.replace(request_object, status=status)))
 
 
-def _identity_in(spec: SubjectAccessReviewSpec) -> Identity:
+def _identity_from_spec(spec: SubjectAccessReviewSpec) -> Identity:
     if not spec.user and not spec.groups:
         raise Invalid("spec.user: at least one of user and groups must be given")
     return Identity(spec.user or "", spec.groups, spec.uid or "", spec.extra)
@@ -92,7 +91,7 @@ def _access_status(
 
 
 def _rules_status(identity: Identity, namespace: str, view: View) -> SubjectRulesReviewStatus:
-    """List the rules of the identity. A node's rights to its own objects are not in any rule."""
+    """List the identity's rules. A node's access to its own objects is not expressed as a rule."""
     rules_held = rules_of(identity, namespace, view)
     return SubjectRulesReviewStatus(
         incomplete=bool(requesting_node(identity)),

@@ -1,4 +1,4 @@
-"""Select the objects that a list, watch or deletecollection means, and wait for the revision that it asks for."""
+"""Select the objects for a list, watch or deletecollection, and wait for the requested revision."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 BEGINNING = ("", "")  # sorts before every (namespace, name)
-_BATCH_OBJECTS = 500  # checked before other tasks may run
+_BATCH_OBJECTS = 500  # objects to check before yielding to other tasks
 
 
 @dataclass(frozen=True, slots=True)
 class ObjectSelection:
-    """Hold the selectors of one request."""
+    """The selectors of one request."""
 
     kind: Kind
     namespace: str | None
@@ -47,9 +47,9 @@ class ObjectSelection:
 
     @property
     def watch_key(self) -> Key | None:
-        """Return the key whose changes may concern the request.
+        """Return the key whose changes may affect the request.
 
-        None means any change: the definition of a custom kind may change as well.
+        None means all changes, which is needed for a custom kind because its definition can change too.
         """
         if isinstance(self.kind, CustomKind):
             return None
@@ -57,7 +57,7 @@ class ObjectSelection:
         return Key(self.kind.kind, self.namespace or "", name)
 
     def covers(self, key: Key) -> bool:
-        """Return whether an object with that key may be selected."""
+        """Return whether an object with this key could be selected."""
         return key.kind == self.kind.name and self.namespace in (None, key.namespace)
 
     def matches(self, obj: Object) -> bool:
@@ -71,21 +71,20 @@ class ObjectSelection:
         )
 
     async def select(self, deps: ApiDeps, view: View) -> list[StoredObject]:
-        """Return all selected objects, as ``page`` does."""
+        """Return all selected objects; see ``page``."""
         selected, _ = await self.page(deps, view, BEGINNING, sys.maxsize)
         return selected
 
     async def page(
         self, deps: ApiDeps, view: View, after: tuple[str, str], limit: int
     ) -> tuple[list[StoredObject], int]:
-        """Return the first ``limit`` selected objects behind ``after`` as they are stored, and how many follow them.
+        """Return the first ``limit`` selected objects after ``after``, as stored, and the number of remaining objects.
 
-        They are sorted by (namespace, name), like ``after``. With selectors the number only tells whether any follow:
-        the search ends at the first of these.
+        Objects are sorted by (namespace, name), which is also the form of ``after``. With selectors the search stops
+        early, so the number only indicates whether any remain.
 
-        Uses ``view`` only before its first await. Other tasks may run during a long search; the result is still the
-        state of one moment, because objects are immutable. Raises HttpError when a webhook must convert the objects,
-        and fails.
+        ``view`` is only used before the first await. Other tasks may run during a long search, but the result is still
+        a consistent snapshot, because objects are immutable. Raises HttpError if a conversion webhook fails.
         """
         if self.selects_all:
             return view.stored_page(self.kind.name, self.namespace, after, limit)
@@ -109,14 +108,14 @@ class ObjectSelection:
         return has_conversion_webhook(self.kind) and bool(fields or self.labels.requirements)
 
     def _can_use_label_index(self) -> bool:
-        """Return whether the state's index of labels helps, because a label must have a certain value."""
+        """Return whether the selector requires an exact label value, so that the label index can be used."""
         return any(each.operator == "In" and len(each.values) == 1 for each in self.labels.requirements)
 
     def _candidates(self, view: View) -> list[StoredObject]:
         kind, name = self.kind.name, self.required_value("metadata.name")
         if name and (self.namespace is not None or not self.kind.namespaced):
-            one = view.stored(kind, self.namespace or "", name)
-            return [one] if one is not None else []
+            stored = view.stored(kind, self.namespace or "", name)
+            return [stored] if stored is not None else []
         if self.namespace is not None and self._can_use_label_index() and not self._needs_conversion:
             return view.stored_matching(kind, self.namespace, self.labels)
         return view.stored_list(kind, self.namespace)
@@ -127,9 +126,9 @@ def _position(stored: StoredObject) -> tuple[str, str]:
 
 
 def parse_selection(target: ResourceTarget, query: Query) -> ObjectSelection:
-    """Read the selectors from the query.
+    """Parse the selectors in the query.
 
-    Raises BadRequest for an invalid selector, or for a field that the kind cannot be selected by.
+    Raises BadRequest for an invalid selector, or for a field that the kind does not support in selectors.
     """
     fields = selectors.parse_fields(query.text("fieldSelector"))
     if target.name:
@@ -151,7 +150,7 @@ def parse_revision(text: str) -> int:
 
 
 async def catch_up(store: ApiStore, revision: int) -> None:
-    """Wait until this master has applied ``revision``, which the client may have from another master.
+    """Wait until this master has applied ``revision``, which the client may have got from another master.
 
     Raises Expired.
     """

@@ -1,7 +1,8 @@
-"""Implement the subresources that are more than a part of their object: scale, binding and eviction.
+"""The subresources that are not just a part of their object: scale, binding and eviction.
 
-A binding assigns a pod to a node, once. An eviction is a delete that disruption budgets may refuse, as a drain needs
-it. A scale is the number of replicas of any workload, for clients that do not know its kind.
+A binding assigns a pod to a node, once. An eviction, as used by drain, is a delete that respects disruption budgets. A
+scale exposes a workload's replica count to clients that do not know its kind.
+
 Source: Kubernetes API reference.
 """
 
@@ -38,7 +39,7 @@ from orchestr8.master.controllers import disruption
 from orchestr8.master.controllers.disruption import with_disruption_target
 from orchestr8.store.view import View
 
-_OLDER_EVICTION = "policy/v1beta1"  # kubectl before 1.22 sends it; it has the same fields
+_LEGACY_EVICTION_VERSION = "policy/v1beta1"  # sent by kubectl before 1.22; the fields are the same
 
 
 class SubresourceHandler:
@@ -52,9 +53,9 @@ class SubresourceHandler:
         return Response(body=codec.encode(_scale(target, stored.obj)))
 
     async def change_scale(self, target: ResourceTarget, request: Request) -> Response:
-        """Handle PUT and PATCH of /scale.
+        """Handle PUT and PATCH on /scale.
 
-        Only ``spec.replicas`` counts, and it is managed as a field of the workload.
+        Only ``spec.replicas`` is used, and its field manager is recorded on the workload.
         """
         options = write_options(request.query)
         content_type = patch_type(request, target.kind) if request.method == "PATCH" else ""
@@ -69,7 +70,7 @@ class SubresourceHandler:
             value = body.value
             if content_type and writer.operation != "Apply":
                 current = codec.to_builtins(_scale(target, old))
-                # A patch with the workload's own kind means its scale all the same.
+                # A patch that names the workload's own kind still applies to its Scale.
                 patched = bodies.as_object(patches.apply_patch(content_type, Scale, current, value))
                 value = {**patched, "kind": current["kind"], "apiVersion": current["apiVersion"]}
             scale, unknown = codec.read("Scale", bodies.as_object(value))
@@ -92,18 +93,18 @@ class SubresourceHandler:
         return Response(body=codec.encode(_scale(target, written.obj)), headers=warning_headers(warnings))
 
     async def bind(self, target: ResourceTarget, request: Request) -> Response:
-        """Assign a pod to a node. Raises Conflict for a pod that has a node already, or is being deleted."""
+        """Assign a pod to a node. Raises Conflict if the pod already has a node or is being deleted."""
         options = write_options(request.query)
         binding: Binding = codec.from_builtins("Binding", await bodies.read_object(request))
-        if not target.subresource:  # posted to bindings, where only the body names the pod
+        if not target.subresource:  # a POST to /bindings names the pod only in the body
             if not binding.metadata.name:
-                raise Invalid("metadata.name: Required value: the pod to place")
+                raise Invalid("metadata.name: Required value: the pod to bind")
             target = ResourceTarget(kinds.by_class(Pod), target.namespace, binding.metadata.name, "binding")
         node = binding.target.name
         if not node or binding.target.kind not in (None, "", "Node"):
-            raise Invalid("target.name: Required value: the node to place the pod on")
+            raise Invalid("target.name: Required value: the node to bind the pod to")
         if binding.metadata.name and binding.metadata.name != target.name:
-            raise BadRequest(f"the binding is for {binding.metadata.name}, the URL names {target.name}")
+            raise BadRequest(f"the binding is for {binding.metadata.name}, but the URL names {target.name}")
         now = to_seconds(self._deps.clock.now())
 
         chain = self._objects.admission(target, request.identity, dry_run=options.dry_run)
@@ -115,20 +116,20 @@ class SubresourceHandler:
                 raise Conflict(f"pod {target.name} is being deleted, cannot be assigned to a node")
             if pod.spec.node_name:
                 raise Conflict(f"pod {target.name} is already assigned to node {pod.spec.node_name}")
-            return _bound(pod, node, now)
+            return _bind_to_node(pod, node, now)
 
         await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
         return success_response(code=201)
 
     async def evict(self, target: ResourceTarget, request: Request) -> Response:
-        """Delete a pod unless a disruption budget forbids it now; then raise TooManyRequests."""
+        """Delete a pod. Raises TooManyRequests if a disruption budget currently forbids it."""
         options = write_options(request.query)
         body = await bodies.read_object(request)
-        if body.get("apiVersion") == _OLDER_EVICTION:
+        if body.get("apiVersion") == _LEGACY_EVICTION_VERSION:
             body = {**body, "apiVersion": Eviction().api_version}
         eviction: Eviction = codec.from_builtins("Eviction", body)
         if eviction.metadata.name and eviction.metadata.name != target.name:
-            raise BadRequest(f"the eviction is for {eviction.metadata.name}, the URL names {target.name}")
+            raise BadRequest(f"the eviction is for {eviction.metadata.name}, but the URL names {target.name}")
         delete_options = eviction.delete_options or DeleteOptions()
         pod = ResourceTarget(target.kind, target.namespace, target.name)
         now = self._deps.clock.now()
@@ -161,7 +162,7 @@ def _with_replicas(target: ResourceTarget, obj: Any, replicas: int) -> Any:
 
 
 def _replicas_config(target: ResourceTarget, replicas: int) -> dict[str, Any]:
-    """Return the number of replicas as a part of the workload."""
+    """Return a partial workload that contains only the replica count."""
     if isinstance(target.kind, CustomKind):
         return custom_kind.with_replicas(target.kind, CustomObject(), replicas).content
     return {"spec": {"replicas": replicas}}
@@ -177,7 +178,7 @@ def scale_of(workload: Any) -> Scale:
     )
 
 
-def _bound(pod: Pod, node: str, now: Any) -> Pod:
+def _bind_to_node(pod: Pod, node: str, now: Any) -> Pod:
     scheduled = PodCondition(type="PodScheduled", status="True", last_transition_time=now)
     placed = msgspec.structs.replace(
         pod,

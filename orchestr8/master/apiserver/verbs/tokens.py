@@ -1,7 +1,8 @@
-"""Issue and review tokens of ServiceAccounts, and publish the keys that verify them.
+"""Issue and review ServiceAccount tokens, and publish the keys that verify them.
 
-``kubectl create token`` requests one, a TokenReview tells other programs whose token one is, and the OpenID documents
-let them verify tokens themselves. master/service_accounts.py decides what a token contains.
+``kubectl create token`` requests a token, a TokenReview lets other programs authenticate one, and the OpenID documents
+let them verify tokens offline. master/service_accounts.py defines a token's contents.
+
 Source: Kubernetes, "Configure Service Accounts for Pods" (issuer discovery) and its API reference, "TokenReview".
 """
 
@@ -33,10 +34,10 @@ class TokenHandler:
         self._deps = deps
 
     async def request(self, target: ResourceTarget, request: Request) -> Response:
-        """Issue a token. Raises Invalid, NotFound and Conflict, as ``service_accounts.issue`` does."""
+        """Issue a token. Like ``service_accounts.issue``, raises Invalid, NotFound or Conflict."""
         token_request: TokenRequest = codec.from_builtins("TokenRequest", await bodies.read_object(request))
         if token_request.metadata.name and token_request.metadata.name != target.name:
-            raise BadRequest(f"the request is for {token_request.metadata.name}, the URL names {target.name}")
+            raise BadRequest(f"the request is for {token_request.metadata.name}, but the URL names {target.name}")
         deps = self._deps
         await deps.store.read_barrier()
         account: Any = (await writes.find_stored(deps, target)).obj
@@ -60,7 +61,7 @@ class TokenHandler:
     async def review(self, target: ResourceTarget, request: Request) -> Response:
         token_review: TokenReview = codec.from_builtins(target.kind.kind, await bodies.read_object(request))
         if not token_review.spec.token:
-            raise Invalid("spec.token: Required value: the token to ask about")
+            raise Invalid("spec.token: Required value: the token to review")
         await self._deps.store.read_barrier()
         reviewed = msgspec.structs.replace(token_review, status=self._review_status(token_review))
         return Response(201, codec.encode(reviewed))
@@ -79,7 +80,7 @@ class TokenHandler:
         return TokenReviewStatus(authenticated=True, user=user, audiences=verified.audiences)
 
     def configuration(self) -> Response:
-        """Return the OpenID Connect discovery document, with the fields that verifying a token needs."""
+        """Return the OpenID Connect discovery document, with only the fields needed to verify tokens."""
         document = {
             "issuer": bearer_tokens.ISSUER,
             "jwks_uri": f"{bearer_tokens.ISSUER}{_KEYS_PATH}",

@@ -1,13 +1,13 @@
-"""Serve the data of claims through the API: /orchestr8/v1/volumes.
+"""Serve /orchestr8/v1/volumes, which gives access to the data of claims.
 
-    GET  volumes                            all volumes, their nodes, and how much is used
+    GET  volumes                            all volumes, with their nodes and usage
     GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
-    GET  volumes/NS/CLAIM/restore           a WebSocket: channel 0 carries an archive, and closing it ends the archive;
-                                            channel 3 answers with a Status
-    POST volumes/NS/CLAIM/move  {node}      a JSON object a line: {"bytes": ...}, then {"result"} or {"error"}
+    GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
+                                            the server responds with a Status on channel 3
+    POST volumes/NS/CLAIM/move  {node}      one JSON object per line: {"bytes": ...}, then {"result"} or {"error"}
 
-Everything but the list is for administrators: a client that can read or replace the data of all claims can do nearly
-everything.
+Everything except the list is limited to administrators, because a client that can read or replace the data of every
+claim can do almost anything.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ class _MoveParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class VolumeHandler:
     def __init__(self, deps: ApiDeps) -> None:
         self._store = deps.store
-        self._work = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
 
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
-        """Answer a request; ``rest`` is the path behind /orchestr8/v1/volumes.
+        """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/volumes.
 
-        Raises Forbidden, NotFound, BadRequest and Conflict.
+        Raises Forbidden, NotFound, BadRequest or Conflict.
         """
         match request.method, rest:
             case "GET", []:
                 return StreamResponse(self._list)
             case _, [namespace, claim, verb]:
                 if not is_admin(identity, self._store.view()):
-                    raise Forbidden(f'User "{identity.user}" may not use the data of volumes')
+                    raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
                 await self._store.read_barrier()
-                bound = self._work.find(namespace, claim)
+                bound = self._manager.find(namespace, claim)
                 match request.method, verb:
                     case "GET", "backup":
                         return self._backup(bound)
@@ -75,11 +75,11 @@ class VolumeHandler:
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _list(self, send: Send) -> None:
-        await send(msgspec.json.encode(await self._work.list_volumes()))
+        await send(msgspec.json.encode(await self._manager.list_volumes()))
 
     def _backup(self, bound: BoundClaim) -> StreamResponse:
         async def run(send: Send) -> None:
-            async with self._work.read(bound) as next_chunk:
+            async with self._manager.read(bound) as next_chunk:
                 while (data := await next_chunk()) is not None:
                     await send(data)
 
@@ -87,7 +87,7 @@ class VolumeHandler:
 
     def _restore(self, request: Request, bound: BoundClaim) -> SocketResponse:
         if not request.upgrade or SUBPROTOCOL not in request.subprotocols:
-            raise BadRequest(f"a restore needs a WebSocket with {SUBPROTOCOL}")
+            raise BadRequest(f"a restore requires a WebSocket with {SUBPROTOCOL}")
 
         async def run(socket: ClientSocket) -> None:
             async def next_chunk() -> bytes | None:
@@ -96,7 +96,7 @@ class VolumeHandler:
                 except ClientGone:
                     message = None
                 if not message:
-                    raise BadRequest("the client left before the archive was complete; nothing was changed")
+                    raise BadRequest("the client disconnected before the archive was complete; nothing was changed")
                 if message[0] == _DATA:
                     return message[1:]
                 if message[:2] == bytes((_CLOSE, _DATA)):
@@ -104,7 +104,7 @@ class VolumeHandler:
                 raise BadRequest(f"channel {message[0]} is unknown: only channel 0 carries data")
 
             try:
-                length_bytes = await self._work.restore(bound, next_chunk)
+                length_bytes = await self._manager.restore(bound, next_chunk)
                 status = Status(status="Success", message=str(length_bytes))
             except Orchestr8Error as error:
                 status = status_of(error)
@@ -126,10 +126,10 @@ class VolumeHandler:
                     try:
                         await write_line({"bytes": sent_bytes})
                     except ClientGone as error:
-                        raise Unavailable("the client left; nothing was changed") from error
+                        raise Unavailable("the client disconnected; nothing was changed") from error
 
             try:
-                last_line: Any = {"result": {"bytes": await self._work.move(bound, node, report)}}
+                last_line: Any = {"result": {"bytes": await self._manager.move(bound, node, report)}}
             except Orchestr8Error as error:
                 last_line = {"error": status_of(error)}
             await write_line(last_line)

@@ -1,11 +1,12 @@
-"""Stream the changes since a revision, one JSON event a line, until the client or its timeout ends the watch.
+"""Stream the changes after a revision, one JSON event per line, until the client disconnects or times out.
 
-Without a resourceVersion (or with "0"), the watch starts with an ADDED event for every existing object; with
-``sendInitialEvents=true`` it does too, followed by a BOOKMARK that ends them. An object that begins or stops matching
-the selectors is ADDED or DELETED for this watch.
+Without a resourceVersion (or with "0"), the watch starts with an ADDED event for every existing object.
+``sendInitialEvents=true`` does the same and then sends a BOOKMARK. An object that starts or stops matching the
+selectors is reported as ADDED or DELETED.
 
-The watch ends with an ERROR event of 410 Expired when its start is older than the history, or when its reader is too
-slow; the client then lists again. It also ends when an object cannot be converted: no change is skipped.
+The watch terminates with a 410 Expired ERROR event if its start is older than the history or its client reads too
+slowly; the client then relists. It also terminates if an object cannot be converted, so that no change is skipped.
+
 Source: Kubernetes, "API Concepts", sections on watches, bookmarks and streaming lists.
 """
 
@@ -39,15 +40,15 @@ from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.store.stored import StoredObject
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
-_INITIAL_BATCH = 100  # objects in one write
+_INITIAL_BATCH = 100  # objects per write
 
 
 @dataclass(frozen=True, slots=True)
 class _Start:
-    """Say where a watch starts.
+    """Starting point of a watch.
 
-    ``revision`` is None for the newest and 0 for what this master has. ``initial`` asks for an ADDED event for each
-    existing object first.
+    ``revision`` is None for the latest revision and 0 for this master's local state. ``initial`` requests an ADDED
+    event for each existing object first.
     """
 
     revision: int | None
@@ -58,7 +59,7 @@ class _Start:
 
 
 class WatchHandler:
-    """Serve all watches of one master, which share the encoding of what is the same for each of them."""
+    """Handler for all watches on one master, which share encoded events where possible."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
@@ -67,9 +68,9 @@ class WatchHandler:
         self.count = 0
 
     def answer(self, target: ResourceTarget, request: Request) -> StreamResponse:
-        """Return the stream of events. Raises BadRequest and Invalid for parameters that contradict each other."""
+        """Return the event stream. Raises BadRequest or Invalid for conflicting parameters."""
         selected = parse_selection(target, request.query)
-        start = _start(request.query)
+        start = _parse_start(request.query)
         encode = self._encoder(selected, request)
 
         async def run(send: Send) -> None:
@@ -93,17 +94,17 @@ class WatchHandler:
         return EventEncoder(selected, self._encodings, self._deps)
 
     async def _send_existing(self, selected: ObjectSelection, start: _Start, encode: EventEncoder, send: Send) -> int:
-        """Send the events that come before the changes, and return the revision after which these begin."""
-        revision, existing = await run_fairly(self._beginning(selected, start))
-        await send(b"")  # not before: a client that has the response's head counts on seeing what it writes next
+        """Send the initial events, and return the revision after which changes are streamed."""
+        revision, existing = await run_fairly(self._initial_state(selected, start))
+        await send(b"")  # not earlier: once a client has the response head, it expects to see its next writes
         for index in range(0, len(existing), _INITIAL_BATCH):
             await send(b"".join(encode.added(each) for each in existing[index : index + _INITIAL_BATCH]))
         if start.closing_bookmark:
             await send(encode.bookmark(revision, {INITIAL_EVENTS_END: "true"}))
         return revision
 
-    async def _beginning(self, selected: ObjectSelection, start: _Start) -> tuple[int, list[StoredObject]]:
-        """Return the revision after which the changes begin, and the objects that exist before."""
+    async def _initial_state(self, selected: ObjectSelection, start: _Start) -> tuple[int, list[StoredObject]]:
+        """Return the revision after which changes are streamed, and the objects that exist at that revision."""
         store = self._deps.store
         if start.revision is None:
             await store.read_barrier()
@@ -117,7 +118,7 @@ class WatchHandler:
         return revision, await to_requested_version(self._deps, selected.kind, existing)
 
 
-def _start(query: Query) -> _Start:
+def _parse_start(query: Query) -> _Start:
     revision, match = query.text("resourceVersion"), query.text("resourceVersionMatch")
     bookmarks = query.flag("allowWatchBookmarks")
     streaming = "sendInitialEvents" in {name for name, _ in query}

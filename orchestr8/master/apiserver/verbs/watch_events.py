@@ -1,4 +1,4 @@
-"""Encode changes as the events of a watch: with whole objects, as tables, or as metadata."""
+"""Encode changes as watch events: full objects, tables or metadata."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ _CACHED_DELETIONS = 512
 
 
 class KindRedefined(Orchestr8Error):
-    """End a watch of a custom kind: its client starts a new one, and gets objects by the new definition."""
+    """Terminates a watch on a custom kind, so that the client reconnects and gets the new definition."""
 
 
 class SharedEncodings:
-    """Convert and encode once what watches of different groups need."""
+    """Cache of conversions and encodings that watches in different groups share."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._conversions = SharedConversions(deps)
         self._deletions: OrderedDict[tuple[int, str], bytes] = OrderedDict()
 
     async def converted(self, selected: ObjectSelection, batch: list[Change]) -> list[Change]:
-        """Return the changes with objects in the version of the watch.
+        """Return the changes with their objects in the watch's API version.
 
-        When a webhook converts them, only the changes that concern the watch are returned.
+        If a webhook does the conversion, only the changes that are relevant to the watch are returned.
         """
         kind = selected.kind
         if not local_conversion.has_conversion_webhook(kind):
@@ -55,7 +55,7 @@ class SharedEncodings:
         return [msgspec.structs.replace(each, before=convert(each.before), after=convert(each.after)) for each in batch]
 
     def deleted(self, before: StoredObject, revision: int) -> bytes:
-        """Return the last state of an object that is gone (for a watch), at the revision of its deletion."""
+        """Encode the last state of an object for a DELETED event, with the revision of the deletion."""
         key = revision, before.obj.api_version
         encoded = self._deletions.get(key)
         if encoded is None:
@@ -67,7 +67,7 @@ class SharedEncodings:
 
 
 class EventEncoder:
-    """Encode changes as lines for one watch; all watches share the bytes of the objects."""
+    """Encoder of changes into event lines for one watch. The objects' bytes are shared by all watches."""
 
     content_type = JSON
 
@@ -78,7 +78,7 @@ class EventEncoder:
 
     @property
     def group_key(self) -> Hashable | None:
-        """Identify the selection; None if a webhook converts its objects, since a group must not wait for that."""
+        """Return the key of the selection, or None if it needs a conversion webhook, which would delay the group."""
         selected = self._selection
         if local_conversion.has_conversion_webhook(selected.kind):
             return None
@@ -95,9 +95,9 @@ class EventEncoder:
         return _line("ERROR", status)
 
     async def changed(self, batch: list[Change]) -> bytes:
-        """Return the lines for these changes. Raises HttpError and KindRedefined."""
+        """Return the lines for these changes. Raises HttpError or KindRedefined."""
         kind = self._selection.kind
-        # A watch that continues from before a new definition has that definition already.
+        # A watch that resumes from before a definition change was already opened with the new definition.
         if any(change.revision > self._opened_revision and _redefines(change, kind) for change in batch):
             raise KindRedefined(kind.name)
         return b"".join(self._lines(await self._shared.converted(self._selection, batch)))
@@ -137,7 +137,7 @@ class EventEncoder:
 
 
 class MetadataEncoder(EventEncoder):
-    """Encode each change as the object's metadata."""
+    """Encoder that sends only each object's metadata."""
 
     def __init__(self, selection: ObjectSelection, shared: SharedEncodings, deps: ApiDeps, form: MetadataForm) -> None:
         super().__init__(selection, shared, deps)
@@ -161,7 +161,7 @@ class MetadataEncoder(EventEncoder):
 
 
 class TableEncoder(EventEncoder):
-    """Encode each change as a table of one row; only the first has the columns."""
+    """Encoder that sends each change as a one-row table. Only the first table includes the columns."""
 
     def __init__(
         self, selection: ObjectSelection, shared: SharedEncodings, deps: ApiDeps, form: tables.TableForm
@@ -193,7 +193,7 @@ class TableEncoder(EventEncoder):
 
 
 def _redefines(change: Change, kind: Kind) -> bool:
-    """Return whether this change gives a custom kind a new definition."""
+    """Return whether this change modifies or deletes the definition of a custom kind."""
     if change.key != (CustomResourceDefinition.__name__, "", f"{kind.plural}.{kind.group}") or change.before is None:
         return False
     before, after = change.before.obj, change.after.obj if change.after is not None else None

@@ -1,11 +1,12 @@
-"""Write each change to all watches of the same objects from one task.
+"""Write each change to all equivalent watches from a single task.
 
-To wake a task for every watch and change costs several times as much as the write to its socket. So watches that want
-the same events and are up to date form a group. The task of one member, the one that holds the group's lock, reads the
-changes, encodes them once and hands them to every member's connection. When it leaves, the next member takes the lock.
+Waking one task per watch for every change costs several times as much as the socket write. Watches that want the same
+events and are up to date therefore form a group. The member that holds the group's lock reads the changes, encodes them
+once and writes them to every member's connection. When that member leaves, the next one acquires the lock.
 
-A group never waits for a client. A member whose connection does not take its lines at once is released with the
-revision that it has reached. Its own task waits for the client, catches up in a group of one, and joins again.
+A group never waits for a client. If a member's connection cannot accept the data immediately, the member is released
+with the revision that it has reached. Its own task then waits for the client, catches up in a private group, and
+rejoins.
 """
 
 from __future__ import annotations
@@ -23,15 +24,15 @@ from orchestr8.master.apiserver.messages import EagerSend, Send
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 
-_STEP_MEMBERS = 256  # so many are written to before other tasks may run,
-_STEP_BYTES = limits.MIB  # or fewer if they get more than this together
+_STEP_MEMBERS = 256  # members to write to before yielding to other tasks
+_STEP_BYTES = limits.MIB  # yield earlier if this many bytes have been written
 
 
 class WatchEncoder(Protocol):
-    """Encode the events of one watch.
+    """Encoder of one watch's events.
 
-    Encoders with equal ``group_key`` make the same lines; None means that no other does. ``topic`` is the key whose
-    changes may concern the watch.
+    Encoders with the same ``group_key`` produce the same lines; None means that the encoder cannot be shared. ``topic``
+    is the key whose changes may affect the watch.
     """
 
     @property
@@ -44,9 +45,9 @@ class WatchEncoder(Protocol):
 
 @dataclass(slots=True, eq=False)
 class _Member:
-    """Hold a watch during one stay in a group.
+    """A watch's membership of one group.
 
-    It has all changes up to ``revision``, once its own task has sent what is ``unsent``.
+    The client has all changes up to ``revision``, once the watch's own task has sent ``unsent``.
     """
 
     revision: int
@@ -58,7 +59,7 @@ class _Member:
 
 @dataclass(slots=True, eq=False)
 class _Group:
-    """Hold watches of the same events. Changes up to ``revision`` have been read for them."""
+    """Watches that receive the same events. Changes up to ``revision`` have been read for them."""
 
     revision: int
     bookmark_at: float
@@ -70,7 +71,7 @@ class _Group:
         member.scope.cancel()
 
     async def deliver(self, lines: bytes, first: int, last: int, *, is_bookmark: bool) -> None:
-        """Hand the lines for the revisions ``first`` to ``last`` to all members, even if this task is cancelled."""
+        """Send the lines for revisions ``first`` to ``last`` to all members, even if this task is cancelled."""
         self.revision = last
         step = max(1, min(_STEP_MEMBERS, _STEP_BYTES // len(lines)))
         for count, member in enumerate(list(self.members), start=1):
@@ -83,19 +84,19 @@ class _Group:
                 member.unsent = member.send.offer(lines) if isinstance(member.send, EagerSend) else lines
                 if member.unsent is not None:
                     self.release(member)
-            elif member.revision < last:  # it has some of these changes already
+            elif member.revision < last:  # it already has some of these changes
                 self.release(member)
 
 
 class WatchGroups:
-    """Keep the groups of one master."""
+    """The watch groups of one master."""
 
     def __init__(self, store: ApiStore) -> None:
         self._store = store
         self._shared: dict[Hashable, _Group] = {}
 
     async def follow(self, revision: int, encoder: WatchEncoder, send: Send, *, bookmarks: bool) -> NoReturn:
-        """Send the changes after ``revision`` until cancelled. Raises Expired, and what the encoder raises."""
+        """Send the changes after ``revision`` until cancelled. Raises Expired or the encoder's errors."""
         key = encoder.group_key
         while True:
             member, group = _Member(revision, send, bookmarks), self._group_for(key, revision)
@@ -113,9 +114,9 @@ class WatchGroups:
             revision = member.revision
 
     def _group_for(self, key: Hashable | None, revision: int) -> _Group:
-        """Return the shared group unless it has gone past ``revision``.
+        """Return the shared group, or a new group if there is none or it is already past ``revision``.
 
-        Only a watch that is up to date begins a shared group: the others would have to wait until it has caught up.
+        Only an up-to-date watch starts a shared group, because later members would have to wait for it to catch up.
         """
         shared = self._shared.get(key)
         if shared is not None and shared.revision <= revision:
@@ -126,9 +127,9 @@ class WatchGroups:
         return group
 
     async def _write_for_all(self, group: _Group, writer: _Member, encoder: WatchEncoder) -> None:
-        """Write until ``writer`` is released.
+        """Write to all members until ``writer`` is released.
 
-        An error dissolves a shared group, because it may be about changes that some members do not need.
+        An error dissolves a shared group, because it may be caused by changes that some members do not need.
         """
         try:
             await self._write_changes(group, writer, encoder)
@@ -149,7 +150,8 @@ class WatchGroups:
                     with trio.move_on_at(group.bookmark_at):
                         batch = await anext(changes)
                 finally:
-                    # What was skipped concerns no member, and the history may no longer have it for the next writer.
+                    # Skipped changes affect no member, and may have left the history by the time the next writer
+                    # starts.
                     group.revision = batch[0].revision - 1 if batch else changes.revision
                 lines = await encoder.changed(batch) if batch else encoder.bookmark(group.revision, {})
                 if lines:

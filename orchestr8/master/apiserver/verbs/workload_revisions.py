@@ -1,9 +1,9 @@
-"""List the revisions of a Deployment, StatefulSet or DaemonSet, for `orchestr8 rollback` and the workload's page.
+"""List the revisions of a Deployment, StatefulSet or DaemonSet, for `orchestr8 rollback` and the dashboard.
 
-GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current one, then those to go back to, newest healthy first
-GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the templates of now and of N as YAML, and the patch that goes back
+GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current revision, then rollback targets, newest healthy first
+GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the current template and that of N as YAML, and the rollback patch
 
-Nothing is written here: the caller sends the patch, with the rights that this takes.
+Nothing is written here. The caller sends the patch, which is authorized like any other write.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _KINDS: dict[str, type[Deployment | StatefulSet | DaemonSet]] = {
 
 
 class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
-    """Describes one revision.
+    """One revision of a workload.
 
-    ``author`` and ``since`` are those of the last time that it was asked for. ``healthy_seconds``: how long all its
-    replicas were available; None if the history no longer knows it, and at least so long with ``is_older``.
+    ``author`` and ``since`` describe its most recent rollout. ``healthy_seconds`` is how long all its replicas were
+    available, or None if the history no longer covers it. With ``is_older``, it is only a lower bound.
     """
 
     number: int
@@ -56,10 +56,10 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
 
 
 async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
-    """Answer whoever may read the workload and the objects that are its revisions. Raises Forbidden and NotFound."""
+    """Handle a request from a user who may read the workload and its revisions. Raises Forbidden or NotFound."""
     if call.request.method != "GET" or len(call.rest) not in (3, 4) or call.rest[1] not in _KINDS:
         raise NotFound(NO_SUCH_RESOURCE)
-    namespace, plural, name, *asked = call.rest
+    namespace, plural, name, *requested = call.rest
     kind = _KINDS[plural].__name__
     call.require(Attributes("get", "apps", plural, namespace=namespace, name=name))
     call.require(Attributes("list", "apps", revision_list.revisions_resource(kind), namespace=namespace))
@@ -74,14 +74,14 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
     owned_kind = "ReplicaSet" if kind == "Deployment" else "ControllerRevision"
     owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == owned_kind]
     revisions = revision_list.revisions_among(document, owned)
-    if asked:
-        return json_response(_way_back(document, revisions, asked[0]))
+    if requested:
+        return json_response(_rollback_plan(document, revisions, requested[0]))
     past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
     return json_response({"revisions": revision_rows(list(revisions.values()), past)})
 
 
 def revision_rows(revisions: Sequence[Revision], past: Sequence[Rollout]) -> list[RevisionRow]:
-    """Return the current revision, then the healthy ones, the unknown ones, and those that never were healthy."""
+    """Return the current revision first, then healthy ones, unknown ones, and those that were never healthy."""
     templates = [(codec.to_builtins(each.template), each) for each in past]
     rows = [_row(each, [rollout for template, rollout in templates if template == each.template]) for each in revisions]
 
@@ -92,8 +92,8 @@ def revision_rows(revisions: Sequence[Revision], past: Sequence[Rollout]) -> lis
     return sorted(rows, key=rank)
 
 
-def _row(revision: Revision, times: Sequence[Rollout]) -> RevisionRow:
-    last = times[-1] if times else None
+def _row(revision: Revision, history_entries: Sequence[Rollout]) -> RevisionRow:
+    last = history_entries[-1] if history_entries else None
     return RevisionRow(
         revision.number,
         revision.is_current,
@@ -101,16 +101,16 @@ def _row(revision: Revision, times: Sequence[Rollout]) -> RevisionRow:
         revision.change_cause,
         author=last.author if last else "",
         since=(last.since if last else None) or revision.metadata.get("creationTimestamp"),
-        healthy_seconds=math.ceil(sum(each.healthy_seconds for each in times)) if times else None,
-        is_older=any(each.since is None for each in times),
+        healthy_seconds=math.ceil(sum(each.healthy_seconds for each in history_entries)) if history_entries else None,
+        is_older=any(each.since is None for each in history_entries),
     )
 
 
-def _way_back(workload: Document, revisions: dict[int, Revision], asked: str) -> dict[str, Any]:
+def _rollback_plan(workload: Document, revisions: dict[int, Revision], requested: str) -> dict[str, Any]:
     name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
-    number = next((each for each in revisions if str(each) == asked), 0)
+    number = next((each for each in revisions if str(each) == requested), 0)
     if not number:
-        raise NotFound(f"{name} has no revision {asked}")
+        raise NotFound(f"{name} has no revision {requested}")
     patch_type, patch = revision_list.rollback_patch(workload, revisions[number])
     return {
         "present": yaml_values.dump(workload["spec"]["template"]),

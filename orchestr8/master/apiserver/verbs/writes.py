@@ -1,7 +1,7 @@
-"""Write one object: decide on the local state, propose the write with a compare, decide again when it was overtaken.
+"""Write one object optimistically: decide from local state, propose with a precondition, and retry on conflict.
 
-The local state may be older than the leader's. The compare on the revision makes that harmless for a write. A result
-that writes nothing ("not found", "nothing to change", a conflict) is only returned after a read barrier.
+The local state may be older than the leader's, but the revision precondition makes that safe for writes. A result that
+writes nothing (not found, no change, or a conflict) is only returned after a read barrier.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
 _ATTEMPTS = 8
-_AUTHOR_CHARS = 256  # an impersonated name may be as long as a header
-_FINAL = (BadRequest, HttpError)  # a newer state would not help; a webhook that has refused is not asked again
+_AUTHOR_CHARS = 256  # an impersonated name can be as long as a header
+_NON_RETRYABLE = (BadRequest, HttpError)  # not retried: newer state would not help, and a webhook's denial is final
 
 
 class Written(msgspec.Struct, frozen=True):
-    """Hold the object as it is now, or as it was before its deletion (``gone``), and its JSON."""
+    """The current object and its JSON, or its last state if it was deleted (``gone``)."""
 
     obj: Any
     json: bytes
@@ -45,7 +45,7 @@ class Written(msgspec.Struct, frozen=True):
 
 
 class Removed:
-    """Say that the object is to be deleted, as the result of a change."""
+    """Marker that a change results in the deletion of the object."""
 
 
 REMOVED = Removed()
@@ -53,11 +53,11 @@ Charges = Callable[[View], tuple[Object, ...]]
 
 
 class ChargedWrite(msgspec.Struct, frozen=True):
-    """Hold a change that is charged to something that other writes use too, such as a disruption budget.
+    """A change that is charged to something that it shares with other writes, such as a disruption budget.
 
-    ``charges(view)`` returns the charged objects as they shall be, with the resourceVersion that they were read with;
-    they are written together with the change, or nothing is. It may raise, and is called again when no other write of
-    this master is charging.
+    ``charges(view)`` returns the updated versions of the charged objects, with the resourceVersion at which they were
+    read. They are written atomically with the change. It may raise, and it is called again while holding this master's
+    lock for the namespace.
     """
 
     new: Object | Removed
@@ -68,9 +68,9 @@ DecideWrite = Callable[[Any, View], "Object | Removed | ChargedWrite | Awaitable
 
 
 async def find_stored(deps: ApiDeps, target: ResourceTarget, *, stale: bool = False) -> StoredObject:
-    """Return the stored object; look again after a read barrier when this master does not have it.
+    """Return the stored object. If this master does not have it, retry after a read barrier. Raises NotFound.
 
-    With ``stale``, this master's state is enough. Raises NotFound.
+    With ``stale``, only the local state is checked.
     """
     stored = deps.store.view().stored(*target.key)
     if stored is None and not stale:
@@ -84,9 +84,9 @@ async def find_stored(deps: ApiDeps, target: ResourceTarget, *, stale: bool = Fa
 async def create(
     deps: ApiDeps, target: ResourceTarget, admit: Callable[[View], Any | Awaitable[Any]], *, author: str, dry_run: bool
 ) -> Written:
-    """Store the object that ``admit(view)`` returns; admit it again when the namespace changed or the name is taken.
+    """Store the object that ``admit(view)`` returns. Retry if the namespace changed or a generated name is taken.
 
-    Raises AlreadyExists and NotFound (the namespace), and what ``admit`` raises.
+    Raises AlreadyExists, NotFound (for the namespace), or the errors of ``admit``.
     """
     for attempt in range(_ATTEMPTS):
         is_current, is_last = attempt > 0 or dry_run, attempt == _ATTEMPTS - 1
@@ -95,11 +95,11 @@ async def create(
         view = deps.store.view()
         try:
             namespace = (_namespace(view, target),) if target.namespace else ()
-            obj = await _result_of(admit(view))
+            obj = await _maybe_await(admit(view))
             charge = partial(_charged_objects, target, None, obj)
             charged = charge(view)
         except Orchestr8Error as error:
-            if is_current or isinstance(error, _FINAL):
+            if is_current or isinstance(error, _NON_RETRYABLE):
                 raise
             continue
         body = await encode_object(await conversion.to_storage_version(deps, target.kind, obj))
@@ -113,25 +113,25 @@ async def create(
         try:
             write = Put(key, body)
             compares = (Compare(key, ABSENT), *(Compare(each.key, each.revision) for each in namespace))
-            # A new quota or LimitRange also rewrites its namespace: so a write on an older state, without it, fails.
+            # A new quota or LimitRange also rewrites its namespace, so that writes based on an older state conflict.
             touched = [Put(each.key, each.json) for each in namespace if key.kind in quota_enforcement.LIMIT_KINDS]
             result = await _propose(deps, target, author, charge if charged else None, compares, *touched, write)
         except AlreadyExists:
             if is_last or not _is_generated(obj):
                 raise name_taken from None
             continue
-        except (Conflict, NotFound):  # the namespace has changed or is gone
+        except (Conflict, NotFound):  # the namespace was changed or deleted
             if is_last:
                 raise
             continue
         return _written(deps, target.kind, key, obj, result.revision)
-    raise AssertionError("the last attempt answers or raises")
+    raise AssertionError("the last attempt must return or raise")
 
 
 async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, author: str, dry_run: bool) -> Written:
-    """Store what ``decide(old, view)`` returns: the new object, the same one for no change, or REMOVED.
+    """Store the result of ``decide(old, view)``: a new object, the same object for no change, or REMOVED.
 
-    Raises NotFound, what ``decide`` raises on the newest state, and Conflict when other writes are always faster.
+    Raises NotFound, the errors of ``decide`` on the latest state, or Conflict if every attempt conflicts.
     """
     if dry_run:
         await deps.store.read_barrier()
@@ -141,21 +141,21 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
         view = deps.store.view()
         old, has_changed = current.obj, False
         charge: Charges | None = None
-        to_store: Any = None  # ``new`` in the version in which it is stored
+        to_store: Any = None  # ``new`` in its storage version
         try:
-            decision = await _result_of(decide(old, view))
+            decision = await _maybe_await(decide(old, view))
             new, own_charges = (
                 (decision.new, decision.charges) if isinstance(decision, ChargedWrite) else (decision, None)
             )
             charge = partial(_charged_objects, target, old, new, more=own_charges)
             if not charge(view):
                 charge = None
-            # An object that is stored in an older version is written again even without a change, to update it.
+            # An object stored in an older version is rewritten even if unchanged, which migrates it.
             has_changed = new is not old or to_storage_version(target.kind, old).api_version != stored.obj.api_version
             if has_changed and not isinstance(new, Removed):
                 to_store = await conversion.to_storage_version(deps, target.kind, new)
         except Orchestr8Error as error:
-            if is_current or isinstance(error, _FINAL):
+            if is_current or isinstance(error, _NON_RETRYABLE):
                 raise
             new = old
         if not has_changed or dry_run:
@@ -176,13 +176,14 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
             raise NotFound(f'{target.resource} "{target.name}" not found')
         stored, is_current = newest, True
     raise Conflict(
-        f'Operation cannot be fulfilled on {target.resource} "{target.name}": others changed it at the same time; '
+        f'Operation cannot be fulfilled on {target.resource} "{target.name}": the object is being modified '
+        "concurrently; "
         "please try again"
     )
 
 
-async def _result_of(value: Any) -> Any:
-    """Wait for a decision that asks a webhook or takes long; the compares detect what changes meanwhile."""
+async def _maybe_await(value: Any) -> Any:
+    """Await a decision if it is asynchronous. The write's preconditions detect any change in the meantime."""
     return await value if isinstance(value, Awaitable) else value
 
 
@@ -191,9 +192,9 @@ async def encode_object(obj: Any) -> bytes:
 
 
 def _namespace(view: View, target: ResourceTarget) -> StoredObject:
-    """Return the namespace, whose revision the write compares.
+    """Return the stored namespace, whose revision becomes a precondition of the write.
 
-    Nothing is created in a namespace that is gone, or that has changed (perhaps because it is being deleted) since it
+    This prevents creating an object in a namespace that was deleted or changed (perhaps marked for deletion) after it
     was read.
     """
     namespace = view.stored("Namespace", "", target.namespace)
@@ -210,9 +211,9 @@ def _is_generated(obj: Any) -> bool:
 def _charged_objects(
     target: ResourceTarget, old: Any, new: Any, view: View, more: Charges | None = None
 ) -> tuple[Object, ...]:
-    """Return the quotas that the write is charged to, as it leaves them, and the other objects that it is charged to.
+    """Return the updated quotas that the write is charged to, plus any other charged objects.
 
-    Raises Forbidden when a quota is exceeded, and what ``more`` raises.
+    Raises Forbidden if a quota is exceeded, or the errors of ``more``.
     """
     other_objects = more(view) if more is not None else ()
     if new is old or isinstance(new, Removed):
@@ -232,17 +233,17 @@ async def _propose(
     compares: tuple[Compare, ...],
     *writes: Put | Delete,
 ) -> Result:
-    """Propose the writes together with what they are charged to; ``charge`` is None when there is nothing.
+    """Propose the writes together with the objects that they are charged to, if any. Raises Conflict.
 
-    Writes that are charged in one namespace run one after the other: at the same time they would only overtake each
-    other. Nothing slow may run while the lock is held. Raises Conflict.
+    Charged writes in the same namespace are serialised, because concurrent ones would only conflict. Nothing slow may
+    run while the lock is held.
     """
     if charge is None:
         return await deps.store.propose(_txn(deps, author, compares, *writes))
     async with deps.quota_locks.setdefault(target.namespace, trio.Lock()):
         try:
             charged = charge(deps.store.view())
-        except (Forbidden, TooManyRequests) as error:  # the caller raises it again on the newest state
+        except (Forbidden, TooManyRequests) as error:  # the caller retries, and raises it again on the latest state
             raise Conflict(str(error)) from error
         compares += tuple(map(unchanged, charged))
         result = await deps.store.propose(_txn(deps, author, compares, *map(put, charged), *writes))

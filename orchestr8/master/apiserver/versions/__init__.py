@@ -1,8 +1,8 @@
-"""Serve kinds in several versions: convert objects between the version that is stored and the one that a client uses.
+"""API versioning: convert objects between their storage version and the version that a client uses.
 
-| file | question |
+| file | purpose |
 |---|---|
-| catalog.py | which kinds are served |
-| conversion.py | what is a conversion webhook asked, how is its answer used, and how do watches share it |
-| local_conversion.py | how are objects and requests converted without asking a webhook |
+| catalog.py | the kinds that are served |
+| conversion.py | calling conversion webhooks, and sharing their results between watches |
+| local_conversion.py | converting objects and requests without a webhook |
 """

@@ -1,7 +1,7 @@
-"""List the kinds that are served now: the built-in ones, and the custom ones whose definitions are established.
+"""The currently served kinds: all built-in kinds, and custom kinds whose definitions are established.
 
-Definitions are converted to kinds once for each change. ``ServedKinds`` is the whole list at one moment: it stays the
-same object until a definition changes, so it can be the key for what is computed from it (discovery, OpenAPI).
+A definition is converted to kinds once per change. ``ServedKinds`` is a snapshot of the whole list. It remains the same
+object until a definition changes, so it can be the cache key for derived data (discovery, OpenAPI).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _DEFINITION = CustomResourceDefinition.__name__
 
 
 class ServedKinds:
-    """Hold all served kinds; ``custom`` is sorted by group, and there by the version that clients should prefer."""
+    """All served kinds. ``custom`` is sorted by group, then by version preference."""
 
     def __init__(self, custom: tuple[CustomKind, ...]) -> None:
         self.custom = custom
@@ -26,7 +26,7 @@ class ServedKinds:
 
 
 class KindCatalog:
-    """Find kinds by their paths, and list them."""
+    """Cache for listing the served kinds and finding them by path."""
 
     def __init__(self) -> None:
         self._by_definition: dict[str, tuple[int, tuple[CustomKind, ...]]] = {}
@@ -34,7 +34,7 @@ class KindCatalog:
         self._served = ServedKinds(())
 
     def find(self, view: View, group: str, version: str, plural: str) -> Kind | None:
-        """Return the kind that is served at that path, or None."""
+        """Return the kind that is served at this path, or None."""
         built_in = kinds.by_resource(group, version, plural)
         if built_in is not None or "." not in group:
             return built_in

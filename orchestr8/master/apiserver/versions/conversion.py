@@ -1,8 +1,9 @@
-"""Convert objects between the version in which they are stored and the one that a client uses, also by webhooks.
+"""Convert objects between their storage version and a client's version, calling conversion webhooks if needed.
 
-A conversion webhook gets many objects in one call (a ConversionReview), and no lock is held meanwhile. Everything else
-is converted at once (local_conversion.py). Only the API server converts: the cluster's own work uses objects as they
-are stored, so that it continues when a webhook is unreachable.
+A webhook receives many objects per call (a ConversionReview), and no lock is held during the call. All other
+conversions are synchronous (local_conversion.py). Only the API server converts objects. Controllers use them as stored,
+so they keep working when a webhook is unreachable.
+
 Source: Kubernetes, "Versions in CustomResourceDefinitions", section on webhook conversion.
 """
 
@@ -35,16 +36,13 @@ from orchestr8.master.apiserver.webhook_client import WebhookCallFailed, post_re
 from orchestr8.master.batches import batches
 from orchestr8.store.stored import StoredObject
 
-_SECONDS = 30  # as in Kubernetes; a definition cannot change it
-_CALL_BYTES = 1 * limits.MIB  # of objects in one call, which leaves room for a larger answer
-_BATCH_OBJECTS = 500  # objects converted before other tasks may run; clients ask for pages of this size
+_TIMEOUT_SECONDS = 30  # as in Kubernetes; not configurable
+_CALL_BYTES = 1 * limits.MIB  # size of the objects per call, leaving headroom for a larger response
+_BATCH_OBJECTS = 500  # objects to convert before yielding to other tasks; also the usual page size
 
 
 async def to_requested_version(deps: ApiDeps, kind: Kind, stored: list[StoredObject]) -> list[StoredObject]:
-    """Return the stored objects in the version of ``kind``; those that are in it already stay as they are.
-
-    Raises HttpError.
-    """
+    """Return the stored objects in the version of ``kind``, converting only those that need it. Raises HttpError."""
     if not local_conversion.needs_conversion(kind):
         return stored
     converted: list[StoredObject] = []
@@ -53,13 +51,13 @@ async def to_requested_version(deps: ApiDeps, kind: Kind, stored: list[StoredObj
             await trio.lowlevel.checkpoint()
         batch = stored[start : start + _BATCH_OBJECTS]
         if local_conversion.has_conversion_webhook(kind):
-            converted += await _shown_by_webhook(deps, kind, batch)
+            converted += await _convert_with_webhook(deps, kind, batch)
         else:
             converted += [local_conversion.to_requested_version(kind, each) for each in batch]
     return converted
 
 
-async def _shown_by_webhook(deps: ApiDeps, kind: CustomKind, stored: list[StoredObject]) -> list[StoredObject]:
+async def _convert_with_webhook(deps: ApiDeps, kind: CustomKind, stored: list[StoredObject]) -> list[StoredObject]:
     to_convert = [each.obj for each in stored if needs_webhook(kind, each)]
     converted = iter(await convert(deps, kind, to_convert, kind.version) if to_convert else ())
     return [
@@ -71,38 +69,35 @@ async def _shown_by_webhook(deps: ApiDeps, kind: CustomKind, stored: list[Stored
 
 
 async def to_storage_version(deps: ApiDeps, kind: Kind, obj: Any) -> Any:
-    """Return ``obj``, which is in the version of ``kind``, in the version in which it is stored. Raises HttpError."""
+    """Convert ``obj`` from the version of ``kind`` to its storage version. Raises HttpError."""
     if not local_conversion.has_conversion_webhook(kind) or kind.version == kind.storage:
         return local_conversion.to_storage_version(kind, obj)
     (converted,) = await convert(deps, kind, [obj], kind.storage)
     size_bytes = len(codec.encode(converted))
     if size_bytes > limits.OBJECT_BYTES:
         raise _conversion_error(
-            obj, f"the converted object has {size_bytes} bytes, at most {limits.OBJECT_BYTES} are kept"
+            obj, f"the converted object is {size_bytes} bytes, but the limit is {limits.OBJECT_BYTES}"
         )
     return converted
 
 
 async def convert(deps: ApiDeps, kind: CustomKind, objects: Sequence[Any], version: str) -> list[CustomObject]:
-    """Return ``objects``, which may have different versions of ``kind``, in ``version``.
-
-    Raises HttpError when it fails.
-    """
+    """Convert ``objects``, which may be in different versions of ``kind``, to ``version``. Raises HttpError."""
     api_version = f"{kind.group}/{version}"
     if kind.converter is None:
         return [msgspec.structs.replace(each, api_version=api_version) for each in objects]
     converted: list[CustomObject] = []
-    complete = (local_conversion.fit_to_schema(kind, each) for each in objects)  # each by the schema of its own version
+    defaulted = (local_conversion.fit_to_schema(kind, each) for each in objects)  # uses each object's own version
     for batch in batches(
-        ((each, codec.encode(each)) for each in complete), lambda each: (len(each[1]),), (_CALL_BYTES,)
+        ((each, codec.encode(each)) for each in defaulted), lambda each: (len(each[1]),), (_CALL_BYTES,)
     ):
         uid, originals = deps.names.uid(), [obj for obj, _ in batch]
         request_body = _conversion_request(uid, (body for _, body in batch), api_version, kind.review_version)
         wanted_uid = uid if kind.review_version == "v1" else ""
         read = partial(converted_objects, uid=wanted_uid, before=originals, api_version=api_version)
         try:
-            with extend_deadline(_SECONDS):
-                response = await post_review(deps, kind.converter, request_body, _SECONDS)
+            with extend_deadline(_TIMEOUT_SECONDS):
+                response = await post_review(deps, kind.converter, request_body, _TIMEOUT_SECONDS)
             converted += [
                 local_conversion.fit_to_schema(kind, each) for each in await bodies.parse_body(read, response)
             ]
@@ -112,7 +107,7 @@ async def convert(deps: ApiDeps, kind: CustomKind, objects: Sequence[Any], versi
 
 
 def needs_webhook(kind: Kind, stored: StoredObject) -> bool:
-    """Return whether only the webhook can convert the object to the version of ``kind``."""
+    """Return whether converting the object to the version of ``kind`` requires the webhook."""
     return local_conversion.has_conversion_webhook(kind) and stored.obj.api_version != kind.api_version
 
 
@@ -122,14 +117,13 @@ def _conversion_error(obj: CustomObject, reason: str) -> HttpError:
 
 
 _CACHED_OBJECTS = 2_048
-_Key = tuple[CustomKind, StoredObject]  # both compare by identity; a changed definition makes new kinds
+_Key = tuple[CustomKind, StoredObject]  # both compare by identity; a changed definition creates new kinds
 
 
 class SharedConversions:
-    """Share converted objects among all watches of a version, so that the webhook is asked once.
+    """Cache of converted objects shared by all watches of a version, so that the webhook is called only once.
 
-    Only watches share them. A client that reads an object or a list makes a new call, and so sees the webhook's latest
-    answer.
+    Only watches use it. A get or list always calls the webhook, and so sees its latest behaviour.
     """
 
     def __init__(self, deps: ApiDeps) -> None:
@@ -153,7 +147,7 @@ class SharedConversions:
         self._pending.update(started)
         try:
             converted = await to_requested_version(self._deps, kind, missing)
-        finally:  # after a failure, or when this watch ends, the others make calls of their own
+        finally:  # if this call fails or is cancelled, the other watches make their own
             done.set()
             self._pending = {key: event for key, event in self._pending.items() if event is not done}
         self._cached.update(zip(started, converted, strict=True))
@@ -163,7 +157,7 @@ class SharedConversions:
 
 
 class NotConverted(Exception):
-    """Report that the answer has no valid objects; the text says why."""
+    """The webhook's response has no valid objects. The message gives the reason."""
 
 
 class _Metadata(msgspec.Struct):
@@ -191,12 +185,12 @@ class _Response(msgspec.Struct, rename="camel"):
     result: _Result = msgspec.field(default_factory=_Result)
 
 
-class _Answer(msgspec.Struct):
+class _Review(msgspec.Struct):
     response: _Response
 
 
 def _conversion_request(uid: str, objects: Iterable[bytes], api_version: str, review_version: str) -> bytes:
-    """Return the body that asks for ``objects``, each as JSON, in ``api_version``.
+    """Build a request to convert the JSON-encoded ``objects`` to ``api_version``.
 
     ``review_version`` is the version of the ConversionReview itself.
     """
@@ -206,16 +200,16 @@ def _conversion_request(uid: str, objects: Iterable[bytes], api_version: str, re
 
 
 def converted_objects(body: bytes, uid: str, before: Sequence[CustomObject], api_version: str) -> list[CustomObject]:
-    """Return the objects of ``before`` as the answer has them in ``api_version``.
+    """Validate a webhook's response and return the objects of ``before`` in ``api_version``.
 
-    The webhook must return each object in its place, as the same object in the requested version. It may change only
-    labels and annotations in the metadata; all other metadata in its answer is ignored. ``uid`` is the one of the
-    request, or "" when the answer need not repeat it. Raises NotConverted.
+    The webhook must return the same objects in the same order, in the requested version. It may change labels and
+    annotations; other metadata changes are ignored. ``uid`` is the request's uid, or "" if the response does not have
+    to repeat it. Raises NotConverted.
     """
     try:
-        response = msgspec.convert(codec.load_json(body)[0], _Answer).response
+        response = msgspec.convert(codec.load_json(body)[0], _Review).response
     except (BadRequest, msgspec.ValidationError) as error:
-        raise NotConverted(f"the answer is no ConversionReview: {error}") from error
+        raise NotConverted(f"the response is not a ConversionReview: {error}") from error
     if uid and response.uid != uid:
         raise NotConverted(f'expected response.uid="{uid}", got "{response.uid[:80]}"')
     if response.result.status != "Success":
@@ -223,10 +217,10 @@ def converted_objects(body: bytes, uid: str, before: Sequence[CustomObject], api
     converted = response.converted_objects or []
     if len(converted) != len(before):
         raise NotConverted(f"expected {len(before)} converted objects, got {len(converted)}")
-    return [_converted(original, converted[index], api_version, index) for index, original in enumerate(before)]
+    return [_parse_converted(original, converted[index], api_version, index) for index, original in enumerate(before)]
 
 
-def _converted(old: CustomObject, value: dict[str, Any], api_version: str, index: int) -> CustomObject:
+def _parse_converted(old: CustomObject, value: dict[str, Any], api_version: str, index: int) -> CustomObject:
     path = f"response.convertedObjects[{index}]"
     try:
         head = msgspec.convert(value, _Head)

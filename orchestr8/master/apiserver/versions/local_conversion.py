@@ -1,10 +1,12 @@
-"""Convert objects between their stored and their requested version, without a webhook (conversion.py asks those).
+"""Convert objects between their storage version and the requested version without a webhook (see conversion.py).
 
-Between versions of a custom kind only the apiVersion changes here. A stored object may be older than its kind's schema:
-fields that the schema no longer has are left out, and newer defaults are added. An object that needs no change shares
-its stored bytes, and the newest results are cached. Only two sorts of built-in kinds are converted: those with
-``stored_as``, whose fields have other names in the store, and those with a ``conversion``, which clients see in another
-version than the stored one, or with more fields.
+For a custom kind, only the apiVersion changes. A stored object may be older than its kind's schema, so fields that the
+schema no longer has are pruned and newer defaults are applied. An object that needs no change reuses its stored bytes,
+and recent results are cached.
+
+Built-in kinds are only converted in two cases: a kind with ``stored_as`` has different field names in the store, and a
+kind with a ``conversion`` is served in another version or with additional fields.
+
 Source: Kubernetes, "Versions in CustomResourceDefinitions" and the section on defaulting.
 """
 
@@ -31,7 +33,7 @@ _CACHED_OBJECTS = 2_048
 
 
 def needs_conversion(kind: Kind) -> bool:
-    """Return whether the store may hold objects of ``kind`` in another form than clients see."""
+    """Return whether objects of ``kind`` may be stored in a different form from the one that clients see."""
     return isinstance(kind, CustomKind) or kind.stored_as is not None or kind.conversion is not None
 
 
@@ -51,13 +53,13 @@ def to_requested_version(kind: Kind, stored: StoredObject) -> StoredObject:
 
 @lru_cache(_CACHED_OBJECTS)
 def _translated(cls: type[Object], conversion: Conversion, stored: StoredObject) -> StoredObject:
-    """Replace only the JSON: code that reads the object itself finds it as it is stored."""
+    """Convert only the JSON. The decoded object stays in its stored form."""
     json = msgspec.json.encode(translate_from_stored(cls, conversion, codec.to_builtins(stored.obj)))
     return msgspec.structs.replace(stored, json=json, _obj=stored.obj)
 
 
 def translate_from_stored(cls: type[Object], conversion: Conversion, value: dict[str, Any]) -> dict[str, Any]:
-    """Convert the JSON of a stored object to what clients see, with the fields of the model ``cls``."""
+    """Convert a stored object's JSON to the client-facing form, with the fields of the model ``cls``."""
     model = cls()
     visible = {**conversion.from_stored(value), "apiVersion": model.api_version}
     return visible if conversion.same_version else codec.to_builtins(codec.read(model.kind, visible, cls)[0])
@@ -84,33 +86,33 @@ def _converted(kind: CustomKind, stored: StoredObject) -> StoredObject:
 
 
 def with_object(stored: StoredObject, obj: Object) -> StoredObject:
-    """Return ``stored`` with another object and its JSON."""
+    """Return ``stored`` with its object and JSON replaced."""
     return msgspec.structs.replace(stored, json=codec.encode(obj), _obj=obj)
 
 
 def fit_to_schema(kind: CustomKind, obj: CustomObject) -> CustomObject:
-    """Return ``obj``, which may have any version of ``kind``, pruned and with defaults by that version's schema."""
+    """Prune and default ``obj``, which may be in any version of ``kind``, using that version's schema."""
     schema = kind.schemas.get(obj.api_version.rpartition("/")[2], ANY_OBJECT)
     return msgspec.structs.replace(obj, content=fill_defaults(schema, prune(schema, obj.content, [])))
 
 
 def to_storage_version(kind: Kind, obj: Any) -> Any:
-    """Return ``obj`` in the form in which it is stored."""
+    """Return ``obj`` in its stored form."""
     if not isinstance(kind, CustomKind):
         return obj if kind.stored_as is None else _as_class(kind.stored_as, obj)
     return msgspec.structs.replace(obj, api_version=f"{kind.group}/{kind.storage}")
 
 
 def decode_object(kind: Kind, value: dict[str, Any]) -> tuple[Any, list[str]]:
-    """Return the object in a client's JSON, and the paths of the fields that its kind does not have.
+    """Decode a client's JSON. Return the object and the paths of its unknown fields.
 
-    Raises BadRequest for a body of another kind, or metadata of a wrong type.
+    Raises BadRequest if the body is of another kind or its metadata has the wrong type.
     """
     if not isinstance(kind, CustomKind):
         return codec.read(kind.kind, value, kind.cls)
     for name, expected in (("kind", kind.kind), ("apiVersion", kind.api_version)):
         if (value_in_body := value.get(name)) and value_in_body != expected:
-            raise BadRequest(f"{name}: the body says {str(value_in_body)[:100]!r}, expected {expected!r}")
+            raise BadRequest(f"{name}: the body has {str(value_in_body)[:100]!r}, expected {expected!r}")
     metadata, unknown = codec.read_metadata(value.get("metadata") or {})
     fields = {name: content_value for name, content_value in value.items() if name not in HEAD}
     content = fill_defaults(kind.schema, prune(kind.schema, fields, unknown))
@@ -119,14 +121,14 @@ def decode_object(kind: Kind, value: dict[str, Any]) -> tuple[Any, list[str]]:
 
 
 def stored_target(target: ResourceTarget) -> ResourceTarget:
-    """Return ``target`` with the kind in its stored version, in which admission, webhooks and field managers work."""
+    """Return ``target`` with the kind's storage version, which admission, webhooks and field managers use."""
     if target.kind.conversion is None:
         return target
     return msgspec.structs.replace(target, kind=kinds.by_name(target.kind.kind), requested_kind=target.kind)
 
 
 def read_request_object(target: ResourceTarget, value: dict[str, Any]) -> tuple[Any, list[str]]:
-    """Read an object in the client's version, like ``decode_object``, and return it in the stored one."""
+    """Decode an object in the client's version, like ``decode_object``, and convert it to the storage version."""
     if target.requested_kind is None:
         return decode_object(target.kind, value)
     _, unknown = decode_object(target.requested_kind, value)
@@ -134,10 +136,10 @@ def read_request_object(target: ResourceTarget, value: dict[str, Any]) -> tuple[
 
 
 def to_stored_config(target: ResourceTarget, config: dict[str, Any]) -> dict[str, Any]:
-    """Return the configuration of a server-side apply in the stored version. Raises BadRequest.
+    """Convert a server-side apply configuration to the storage version. Raises BadRequest.
 
-    When the client's version only has more fields than the stored one, the configuration stays as it is: its manager
-    also manages the fields that it sets to their defaults.
+    If the client's version only adds fields to the storage version, the configuration is left unchanged, so that its
+    manager also owns the fields that it sets to their defaults.
     """
     conversion = target.requested_kind.conversion if target.requested_kind is not None else None
     return config if conversion is None or conversion.same_version else _to_stored(target, config)
@@ -149,7 +151,7 @@ def _to_stored(target: ResourceTarget, value: dict[str, Any]) -> dict[str, Any]:
 
 
 def read_patched(target: ResourceTarget, old: Any, content_type: str, patch: Any) -> tuple[Any, list[str]]:
-    """Return ``old`` changed by a client's patch, like ``read_request_object``. Raises BadRequest and Invalid."""
+    """Apply a client's patch to ``old``, and decode like ``read_request_object``. Raises BadRequest or Invalid."""
     if target.requested_kind is not None:
         base = _in_requested_version(target.requested_kind, codec.to_builtins(old))
         return read_request_object(target, patches.apply_patch(content_type, target.requested_kind.cls, base, patch))
@@ -161,7 +163,7 @@ def read_patched(target: ResourceTarget, old: Any, content_type: str, patch: Any
 
 
 def _untouched_parts(old: Any, patch: Any) -> dict[str, Any]:
-    """Return spec and status unless the patch may change them: they need not be converted to JSON and back."""
+    """Return spec and status if the patch cannot change them, so that they can skip the JSON round trip."""
     if isinstance(old, CustomObject) or not isinstance(patch, dict) or any(name.startswith("$") for name in patch):
         return {}
     return {
@@ -170,7 +172,7 @@ def _untouched_parts(old: Any, patch: Any) -> dict[str, Any]:
 
 
 def translate_response(target: ResourceTarget, response: AnyResponse) -> AnyResponse:
-    """Return the response in the client's version, if it holds an object or a list of them."""
+    """Convert a response that holds an object or a list to the client's version."""
     if target.requested_kind is None or not isinstance(response, Response):
         return response
     value = msgspec.json.decode(response.body)

@@ -1,10 +1,10 @@
-"""Ask webhooks and admission policies about a write, before it is stored.
+"""Admission webhooks and policies.
 
-| file | question |
+| file | purpose |
 |---|---|
-| review.py | what are they asked: the request as webhooks and expressions see it, in the version that they want |
-| matching.py | which webhooks and policies does a request concern, and with which parameters |
-| webhooks.py | in which order are webhooks asked, and what do their answers do |
-| mutating_policies.py | how do MutatingAdmissionPolicies change an object |
-| validating_policies.py | which rules of ValidatingAdmissionPolicies does a request break |
+| review.py | the request as webhooks and expressions see it, in the API version that they want |
+| matching.py | finding the webhooks and policies that match a request, and their parameters |
+| webhooks.py | calling webhooks in order and applying their responses |
+| mutating_policies.py | applying MutatingAdmissionPolicies |
+| validating_policies.py | evaluating ValidatingAdmissionPolicies |
 """

@@ -1,4 +1,4 @@
-"""Let the expressions of policies and match conditions ask what a user may do."""
+"""The ``authorizer`` variables, through which policies and match conditions check a user's permissions."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from orchestr8.pki.bearer_tokens import account_groups, account_user
 from orchestr8.store.view import View
 
 if TYPE_CHECKING:
-    from orchestr8.api.cel.library.authorizer import Authorizer as Question
+    from orchestr8.api.cel.library.authorizer import Authorizer as AuthorizerQuery
 
 
 def authorizer_variables(view: View, review: AdmissionReview) -> dict[str, Any]:
-    """Return the variables for an expression that runs in a thread; the state is read in the main one."""
-    from orchestr8.api.cel.library.authorizer import Authorizer, ResourceCheck  # loaded with the first expression
+    """Return the variables for an expression. The expression runs in a worker thread; checks run in the main thread."""
+    from orchestr8.api.cel.library.authorizer import Authorizer, ResourceCheck  # lazy: CEL loads on first use
 
-    def decide(asked: Question) -> str:
+    def decide(query: AuthorizerQuery) -> str:
         identity = review.identity
-        if asked.service_account is not None:
-            namespace, name = asked.service_account
+        if query.service_account is not None:
+            namespace, name = query.service_account
             identity = Identity(account_user(namespace, name), account_groups(namespace))
         attributes = Attributes(
-            asked.verb, asked.group, asked.resource, asked.subresource, asked.namespace, asked.name, asked.path
+            query.verb, query.group, query.resource, query.subresource, query.namespace, query.name, query.path
         )
         return trio.from_thread.run_sync(reason_allowed, identity, attributes, view)
 

@@ -1,7 +1,8 @@
-"""Decide which webhooks and policies a request concerns, by their rules, selectors and conditions in CEL.
+"""Match a request against the rules, selectors and CEL conditions of webhooks and policies.
 
-The configurations of webhooks and policies themselves are never submitted to any of them: otherwise a wrong one could
-not be removed. ``bound_policies`` reads the state at once; everything else is pure and can run in a thread.
+Webhook and policy configurations are themselves exempt, because a broken one could otherwise block its own removal.
+``bound_policies`` reads the state up front; everything else is pure and can run in a thread.
+
 Source: Kubernetes, "Dynamic Admission Control", section on matching requests.
 """
 
@@ -37,9 +38,9 @@ from orchestr8.store.view import View
 
 
 def matching_version(rules: Iterable[RuleWithOperations], review: AdmissionReview, equivalent: bool) -> str:
-    """Return the version in which the first matching rule wants the object, or "" when no rule matches.
+    """Return the API version that the first matching rule wants, or "" if no rule matches.
 
-    With ``equivalent``, a rule for another version of the same custom kind matches as well.
+    With ``equivalent``, a rule for another version of the same custom kind also matches.
     """
     kind = review.target.kind
     if kind.group == GROUP:
@@ -57,9 +58,9 @@ def matching_version(rules: Iterable[RuleWithOperations], review: AdmissionRevie
 
 
 def is_selected(review: AdmissionReview, namespaces: LabelSelector | None, objects: LabelSelector | None) -> bool:
-    """Return whether the selectors of namespaces and objects include the request.
+    """Return whether the namespace selector and the object selector match the request.
 
-    An object outside of namespaces matches every namespace selector, but a Namespace is matched by its own labels.
+    A cluster-scoped object matches every namespace selector, except a Namespace, which is matched by its own labels.
     """
     changed_objects = [each for each in (review.new, review.old) if each is not None]
     if review.target.kind.cls is Namespace:
@@ -75,9 +76,9 @@ def is_selected(review: AdmissionReview, namespaces: LabelSelector | None, objec
 
 
 def resources_match(match: MatchResources | None, review: AdmissionReview) -> str:
-    """Return the version in which a policy or a binding wants the object, or "" when it excludes the request.
+    """Return the API version that a policy or binding wants, or "" if it does not match the request.
 
-    Without rules, it includes every resource.
+    An empty list of rules matches every resource.
     """
     if match is None:
         return ""
@@ -99,9 +100,9 @@ def conditions_hold(
     names: tuple[str, ...],
     check_cpu_time: CheckCpuTime,
 ) -> bool:
-    """Return whether all conditions are true; ``names`` lists the variables that they may use.
+    """Return whether all conditions are true. ``names`` lists the variables that they may use.
 
-    Raises EvaluationFailed when a condition has no value and no other one is false.
+    Raises EvaluationFailed if a condition fails to evaluate and no other condition is false.
     """
     failed: EvaluationFailed | None = None
     for condition in conditions:
@@ -147,10 +148,10 @@ B = TypeVar("B", ValidatingAdmissionPolicyBinding, MutatingAdmissionPolicyBindin
 
 @dataclass(frozen=True, slots=True)
 class BoundPolicy(Generic[P, B]):
-    """Hold one policy, as one binding applies it with one set of parameters.
+    """A policy as applied by one binding with one set of parameters.
 
-    ``version`` is the version in which the policy wants the object, and ``authorizer`` has the variables of that name.
-    ``missing_params`` says which parameters do not exist although the binding needs them.
+    ``version`` is the API version that the policy wants, and ``authorizer`` holds the authorizer variables.
+    ``missing_params`` is an error message if the binding's required parameters do not exist.
     """
 
     policy: P
@@ -184,7 +185,7 @@ def bound_policies(
 
 
 class _ComposedVariables(dict[str, Any]):
-    """Hold a policy's own variables. One that has no value fails only the expressions that read it."""
+    """A policy's own variables. If one fails to evaluate, only the expressions that read it fail."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -197,18 +198,18 @@ class _ComposedVariables(dict[str, Any]):
 
 
 def policy_variables(
-    case: BoundPolicy[P, B], review: AdmissionReview, check_cpu_time: CheckCpuTime
+    bound_policy: BoundPolicy[P, B], review: AdmissionReview, check_cpu_time: CheckCpuTime
 ) -> dict[str, Any] | None:
-    """Return the variables for the policy's expressions, or None when its conditions exclude the request.
+    """Return the variables for the policy's expressions, or None if its match conditions exclude the request.
 
-    Raises EvaluationFailed when a condition has no value, or when parameters are missing.
+    Raises EvaluationFailed if a condition fails to evaluate or parameters are missing.
     """
-    if case.missing_params:
-        raise EvaluationFailed(case.missing_params)
-    spec, composed = case.policy.spec, _ComposedVariables()
+    if bound_policy.missing_params:
+        raise EvaluationFailed(bound_policy.missing_params)
+    spec, composed = bound_policy.policy.spec, _ComposedVariables()
     namespace = codec.to_builtins(review.namespace) if review.namespace is not None else None
-    variables = {**review.variables, **case.authorizer}
-    variables |= {"params": case.params, "namespaceObject": namespace, "variables": composed}
+    variables = {**review.variables, **bound_policy.authorizer}
+    variables |= {"params": bound_policy.params, "namespaceObject": namespace, "variables": composed}
     if not conditions_hold(spec.match_conditions, variables, POLICY_VARIABLES, check_cpu_time):
         return None
     for variable in spec.variables:

@@ -1,7 +1,8 @@
-"""Change new and updated objects as the MutatingAdmissionPolicies say that are bound to the request.
+"""Apply the MutatingAdmissionPolicies that match a create or update.
 
-They run before the mutating webhooks. A policy with ``reinvocationPolicy: IfNeeded`` runs once more when somebody else
-has changed the object after it.
+They run before the mutating webhooks. A policy with ``reinvocationPolicy: IfNeeded`` runs a second time if a later
+policy or webhook modified the object.
+
 Source: Kubernetes, "Mutating Admission Policy".
 """
 
@@ -36,13 +37,13 @@ PolicyResults = dict[tuple[str, str], Any]
 
 
 async def apply_mutating_policies(deps: ApiDeps, view: View, review: AdmissionReview, results: PolicyResults) -> Any:
-    """Return the object as the policies change it. Raises HttpError when one of them fails.
+    """Return the object as mutated by the policies. Raises HttpError if one of them fails.
 
-    ``results`` maps each binding and its parameters to the object as that policy left it. This function fills it in; it
-    is empty on the first call for a request.
+    ``results`` maps each binding and its parameters to the object that the policy produced. Pass an empty dict on the
+    first call for a request; this function fills it in.
     """
     cases = list(bound_policies(view, review, MutatingAdmissionPolicyBinding, MutatingAdmissionPolicy))
-    subject = f'{review.target.resource} "{review.name}" is forbidden: the policies that change it'
+    subject = f'{review.target.resource} "{review.name}" is forbidden: its mutating policies'
     for version, version_cases in groupby(cases, key=lambda case: case.version):
         converted = await review_in_version(deps, review, version)
         new = await run_within_cpu_limit(partial(_apply_policies, list(version_cases), converted, results), subject)
@@ -63,7 +64,7 @@ def _apply_policies(
 
 
 def _apply_policy(case: _Case, review: AdmissionReview, check_cpu_time: CheckCpuTime) -> Any:
-    """Apply all mutations of one policy, or none when one fails and failurePolicy says Ignore."""
+    """Apply all mutations of one policy, or none if one fails and failurePolicy is Ignore."""
     current = review
     try:
         variables = policy_variables(case, review, check_cpu_time)
@@ -106,9 +107,9 @@ def _apply_mutation(mutation: Mutation, review: AdmissionReview, variables: dict
 
 
 def _check_no_atomic_parts(layout: Layout, config: Any, path: str = "") -> None:
-    """Raise EvaluationFailed when an apply configuration sets a field that can only be replaced as a whole.
+    """Raise EvaluationFailed if an apply configuration sets an atomic field.
 
-    The policy would not know what it removes.
+    Atomic fields are replaced as a whole, so the policy could remove data unintentionally.
     """
     if not isinstance(config, dict | list):
         return

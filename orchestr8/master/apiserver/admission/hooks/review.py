@@ -1,4 +1,4 @@
-"""Describe one request as webhooks and CEL expressions see it.
+"""The request as webhooks and CEL expressions see it.
 
 Source: Kubernetes, "Dynamic Admission Control", AdmissionReview v1.
 """
@@ -25,12 +25,11 @@ _OPTIONS = {"CREATE": "CreateOptions", "UPDATE": "UpdateOptions", "DELETE": "Del
 
 
 class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
-    """Hold one request for review.
+    """One request under review.
 
     ``old`` is None for CREATE and ``new`` is None for DELETE. ``namespace`` is the Namespace of a namespaced object, if
-     it is known.
-
-    ``requested`` is the kind in the client's version, where the reviewer wants another one (``review_in_version``).
+    known. ``requested`` is the kind that the client used, if the review was converted to another version
+    (``review_in_version``).
     """
 
     operation: Operation
@@ -96,7 +95,7 @@ class AdmissionReview(msgspec.Struct, frozen=True, dict=True):
 
 
 def _kind(kind: Kind, subresource: str) -> dict[str, str]:
-    """Name the kind of the object under review, which for a subresource may be its own, such as Scale."""
+    """Return the kind of the object under review. A subresource may have its own kind, such as Scale."""
     part = kind.subresource(subresource)
     if part is not None and part.kind:
         return {"group": part.group, "version": part.version, "kind": part.kind}
@@ -108,16 +107,15 @@ def _resource(kind: Kind) -> dict[str, str]:
 
 
 async def review_in_version(deps: ApiDeps, review: AdmissionReview, version: str) -> AdmissionReview:
-    """Return the review with its objects in the version of a custom kind that a webhook or policy wants.
+    """Return the review with its custom objects converted to the version that a webhook or policy wants.
 
-    Raises HttpError when they cannot be converted.
+    Raises HttpError if the conversion fails.
     """
     kind = review.target.kind
     if not isinstance(kind, CustomKind) or version == kind.version:
         return review
-    objects = [
-        each for each in (review.old, review.new) if isinstance(each, CustomObject)
-    ]  # a Scale has no other version
+    # A Scale has only one version, so it is not converted.
+    objects = [each for each in (review.old, review.new) if isinstance(each, CustomObject)]
     converted = iter(await convert(deps, kind, objects, version))
     old, new = (next(converted) if isinstance(each, CustomObject) else each for each in (review.old, review.new))
     target = msgspec.structs.replace(review.target, kind=kind_in_version(kind, version))
@@ -125,7 +123,7 @@ async def review_in_version(deps: ApiDeps, review: AdmissionReview, version: str
 
 
 async def convert_back(deps: ApiDeps, review: AdmissionReview, converted_review: AdmissionReview, new: Any) -> Any:
-    """Convert ``new``, a changed object of ``converted_review``, to the version of ``review``. Raises HttpError."""
+    """Convert ``new``, a mutated object of ``converted_review``, to the version of ``review``. Raises HttpError."""
     kind = review.target.kind
     if not isinstance(kind, CustomKind) or converted_review is review:
         return new

@@ -1,7 +1,8 @@
-"""Check a request against the ValidatingAdmissionPolicies that are bound to it.
+"""Evaluate the ValidatingAdmissionPolicies that match a request.
 
-The policies and their parameters are read from the state at once; their expressions run in a thread. The binding
-decides what a broken rule does: Deny, Warn, or Audit, which writes a line to the log.
+The policies and their parameters are read from the state up front; their expressions run in a thread. The binding
+determines the effect of a violation: Deny, Warn, or Audit, which writes a log line.
+
 Source: Kubernetes, "Validating Admission Policy".
 """
 
@@ -30,9 +31,9 @@ _CODES = {"Unauthorized": 401, "Forbidden": 403, "Invalid": 422, "RequestEntityT
 
 @dataclass(slots=True)
 class PolicyResult:
-    """Collect the result of one policy.
+    """Result of evaluating one policy.
 
-    ``violations`` has the message and reason of each broken rule.
+    ``violations`` holds the message and reason of each failed validation.
     """
 
     policy: BoundPolicy[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
@@ -88,7 +89,7 @@ def _evaluate_policy(
     review: AdmissionReview,
     check_cpu_time: CheckCpuTime,
 ) -> PolicyResult:
-    """Evaluate one policy. An expression without a value counts as broken, unless failurePolicy says Ignore."""
+    """Evaluate one policy. An evaluation error counts as a violation unless failurePolicy is Ignore."""
     spec, result = case.policy.spec, PolicyResult(case)
     strict = spec.failure_policy != "Ignore"
     try:

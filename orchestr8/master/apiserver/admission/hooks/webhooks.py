@@ -1,6 +1,7 @@
-"""Call the webhooks that a request concerns: first the mutating ones in order, then all validating ones at once.
+"""Call the webhooks that match a request: the mutating ones in order, then the validating ones concurrently.
 
-A webhook that gives no answer fails the request, unless its failurePolicy says Ignore.
+If a webhook call fails, so does the request, unless the webhook's failurePolicy is Ignore.
+
 Source: Kubernetes, "Dynamic Admission Control".
 """
 
@@ -36,11 +37,11 @@ from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.webhook_client import WebhookCallFailed, post_review
 from orchestr8.store.view import View
 
-_CONCURRENT_CALLS = 16  # for one request; more calls wait
+_CONCURRENT_CALLS = 16  # per request; further calls wait
 
 
 class DeniedStatus(msgspec.Struct, frozen=True):
-    """Hold the Status in an answer that refuses a request."""
+    """The Status in a response that denies a request."""
 
     code: int = 0
     message: str = ""
@@ -48,7 +49,7 @@ class DeniedStatus(msgspec.Struct, frozen=True):
 
 
 class AdmissionResponse(msgspec.Struct, frozen=True, rename="camel"):
-    """Hold the ``response`` of an AdmissionReview; ``patch`` is a JSON patch from a mutating webhook."""
+    """The ``response`` of an AdmissionReview. ``patch`` is a JSON patch from a mutating webhook."""
 
     uid: str = ""
     allowed: bool = False
@@ -63,9 +64,9 @@ class _Review(msgspec.Struct, frozen=True):
 
 
 async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionReview) -> tuple[Any, list[str]]:
-    """Return the object as the mutating webhooks change it, and their warnings. Raises HttpError."""
+    """Return the object as mutated by the webhooks, and their warnings. Raises HttpError."""
     warnings: list[str] = []
-    changed_after: set[int] = set()  # webhooks after which another one changed the object
+    changed_after: set[int] = set()  # webhooks whose result a later webhook modified
     webhooks = [webhook for each in view.list(MutatingWebhookConfiguration) for webhook in each.webhooks]
     for is_second_round in (False, True):
         for index, webhook in enumerate(webhooks):
@@ -75,11 +76,11 @@ async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionRev
             if converted is None:
                 continue
             with extend_deadline(_timeout_seconds(webhook)):
-                response = await _response(deps, webhook, converted)
+                response = await _call_and_check(deps, webhook, converted)
             if response is None:
                 continue
             warnings += response.warnings
-            patched = _patched(webhook, converted, response)
+            patched = _apply_patch(webhook, converted, response)
             if patched is not None and patched != converted.new:
                 review = msgspec.structs.replace(review, new=await convert_back(deps, review, converted, patched))
                 changed_after.update(range(index))
@@ -87,7 +88,7 @@ async def call_mutating_webhooks(deps: ApiDeps, view: View, review: AdmissionRev
 
 
 async def call_validating_webhooks(deps: ApiDeps, view: View, review: AdmissionReview) -> list[str]:
-    """Return the warnings of all validating webhooks. Raises the refusal of the first webhook in order that refuses."""
+    """Return the warnings of all validating webhooks. If any deny the request, raise the first one's error."""
     versions: dict[str, AdmissionReview] = {}
     calls: list[tuple[ValidatingWebhook, AdmissionReview]] = []
     for webhook in [webhook for each in view.list(ValidatingWebhookConfiguration) for webhook in each.webhooks]:
@@ -96,22 +97,22 @@ async def call_validating_webhooks(deps: ApiDeps, view: View, review: AdmissionR
     if not calls:
         return []
     responses: dict[int, AdmissionResponse | None] = {}
-    refusals: dict[int, HttpError] = {}
+    errors: dict[int, HttpError] = {}
     limiter = trio.CapacityLimiter(_CONCURRENT_CALLS)
 
     async def call(index: int, webhook: ValidatingWebhook, converted: AdmissionReview) -> None:
         async with limiter:
             try:
-                responses[index] = await _response(deps, webhook, converted)
+                responses[index] = await _call_and_check(deps, webhook, converted)
             except HttpError as refusal:
-                refusals[index] = refusal
+                errors[index] = refusal
 
     with extend_deadline(max(_timeout_seconds(webhook) for webhook, _ in calls)):
         async with trio.open_nursery() as nursery:
             for index, (webhook, converted) in enumerate(calls):
                 nursery.start_soon(call, index, webhook, converted)
-    if refusals:
-        raise refusals[min(refusals)]
+    if errors:
+        raise errors[min(errors)]
     return [
         warning for _, response in sorted(responses.items()) if response is not None for warning in response.warnings
     ]
@@ -124,9 +125,9 @@ def _timeout_seconds(webhook: ValidatingWebhook) -> float:
 async def _review_for(
     deps: ApiDeps, view: View, webhook: ValidatingWebhook, review: AdmissionReview, versions: dict[str, AdmissionReview]
 ) -> AdmissionReview | None:
-    """Return the review in the version that the webhook wants, or None when the request does not concern it.
+    """Return the review in the version that the webhook wants, or None if the webhook does not match.
 
-    ``versions`` caches the review in the versions that other webhooks wanted. Raises HttpError.
+    ``versions`` caches the reviews that were converted for other webhooks. Raises HttpError.
     """
     version = matching_version(webhook.rules, review, webhook.match_policy != "Exact")
     if not version or not is_selected(review, webhook.namespace_selector, webhook.object_selector):
@@ -136,16 +137,22 @@ async def _review_for(
     if not webhook.match_conditions:
         return converted
     variables = {**converted.variables, **authorizer_variables(view, review)}
-    hold = partial(conditions_hold, webhook.match_conditions, variables, CONDITION_VARIABLES)
+    check_conditions = partial(conditions_hold, webhook.match_conditions, variables, CONDITION_VARIABLES)
     try:
-        return converted if await run_within_cpu_limit(hold, f'the conditions of webhook "{webhook.name}"') else None
+        return (
+            converted
+            if await run_within_cpu_limit(check_conditions, f'the conditions of webhook "{webhook.name}"')
+            else None
+        )
     except EvaluationFailed as error:
         _fail_unless_ignored(webhook, error.message)
         return None
 
 
-async def _response(deps: ApiDeps, webhook: ValidatingWebhook, review: AdmissionReview) -> AdmissionResponse | None:
-    """Return the webhook's answer; None when there is none and failurePolicy says Ignore. Raises HttpError."""
+async def _call_and_check(
+    deps: ApiDeps, webhook: ValidatingWebhook, review: AdmissionReview
+) -> AdmissionResponse | None:
+    """Return the webhook's response, or None if the call fails and failurePolicy is Ignore. Raises HttpError."""
     try:
         response = await call_webhook(deps, webhook, review)
     except WebhookCallFailed as error:
@@ -164,7 +171,7 @@ async def _response(deps: ApiDeps, webhook: ValidatingWebhook, review: Admission
 
 
 def _fail_unless_ignored(webhook: ValidatingWebhook, reason: str) -> None:
-    """Raise HttpError unless the webhook's failurePolicy says Ignore."""
+    """Raise HttpError unless the webhook's failurePolicy is Ignore."""
     if webhook.failure_policy != "Ignore":
         raise HttpError(
             500, "InternalError", f'Internal error occurred: failed calling webhook "{webhook.name}": {reason}'
@@ -172,8 +179,8 @@ def _fail_unless_ignored(webhook: ValidatingWebhook, reason: str) -> None:
     get_logger().warning("webhook ignored", webhook=webhook.name, reason=reason)
 
 
-def _patched(webhook: MutatingWebhook, review: AdmissionReview, response: AdmissionResponse) -> Any:
-    """Apply the answer's patch to the object; None when there is no patch. Raises HttpError for an invalid patch."""
+def _apply_patch(webhook: MutatingWebhook, review: AdmissionReview, response: AdmissionResponse) -> Any:
+    """Return the object with the response's patch applied, or None if there is none. Raises HttpError if invalid."""
     if not response.patch or review.object is None:
         return None
     if response.patch_type != "JSONPatch":
@@ -184,12 +191,12 @@ def _patched(webhook: MutatingWebhook, review: AdmissionReview, response: Admiss
         value = json_patch(review.object, msgspec.json.decode(response.patch))
         return apply_defaults(local_conversion.decode_object(kind, {**value, "apiVersion": kind.api_version})[0])
     except (Orchestr8Error, msgspec.MsgspecError) as error:
-        _fail_unless_ignored(webhook, f"its patch cannot be applied: {error}")
+        _fail_unless_ignored(webhook, f"cannot apply its patch: {error}")
         return None
 
 
 async def call_webhook(deps: ApiDeps, webhook: ValidatingWebhook, review: AdmissionReview) -> AdmissionResponse:
-    """Return the webhook's answer to an admission review. Raises WebhookCallFailed."""
+    """Send an admission review to the webhook and return its response. Raises WebhookCallFailed."""
     uid, version = deps.names.uid(), review_version(webhook.admission_review_versions)
     payload = {"kind": "AdmissionReview", "apiVersion": f"admission.k8s.io/{version}", "request": review.request(uid)}
     try:
@@ -198,10 +205,10 @@ async def call_webhook(deps: ApiDeps, webhook: ValidatingWebhook, review: Admiss
     except WebhookCallFailed as error:
         raise WebhookCallFailed(f"failed to call webhook: {error}") from error
     except (msgspec.MsgspecError, ValueError) as error:
-        raise WebhookCallFailed(f"failed to call webhook: the answer is no AdmissionReview: {error}") from error
+        raise WebhookCallFailed(f"failed to call webhook: the response is not an AdmissionReview: {error}") from error
     if response is None:
         raise WebhookCallFailed("received invalid webhook response: webhook response was absent")
-    if version == "v1beta1":  # its answers need no uid and no patchType
+    if version == "v1beta1":  # v1beta1 responses need no uid or patchType
         return msgspec.structs.replace(response, patch_type="JSONPatch")
     if problem := _response_problem(webhook, response, uid):
         raise WebhookCallFailed(f"received invalid webhook response: {problem}")
@@ -209,7 +216,7 @@ async def call_webhook(deps: ApiDeps, webhook: ValidatingWebhook, review: Admiss
 
 
 def _response_problem(webhook: ValidatingWebhook, response: AdmissionResponse, uid: str) -> str:
-    """Return what is wrong with an answer of version v1, or ""."""
+    """Return what is wrong with a v1 response, or ""."""
     if response.uid != uid:
         return f'expected response.uid="{uid}", got "{response.uid[:80]}"'
     if isinstance(webhook, MutatingWebhook) and bool(response.patch) != bool(response.patch_type):

@@ -1,15 +1,20 @@
-"""Define the protobuf messages of Kubernetes' objects: the number of each field, its name in JSON and its type.
+"""Protobuf schemas of Kubernetes objects: the number, JSON name and type of each field.
 
-Each file has one text for a version of an API group, with an entry for each message: its name, then for each field the
-number, the name in JSON and the type. A type is ``text``, ``integer``, ``number``, ``flag``, ``bytes``, ``json`` (a
-JSON text), ``Quantity``, ``IntOrString``, ``Time``, ``MicroTime``, or a message of the same text, of the core group or
-of meta/v1. ``*`` before a type means repeated, ``{}`` around it a map from texts. ``?`` after it means that encoders
-send the field only when it was set, so that its zero has a meaning; other fields they always send. ``+`` before a name
-means that JSON has the message's fields in place of the field; ``=`` means that JSON has the field's value in place of
-its message.
+Each module has one table per API group version. An entry consists of the message name, followed by each field's number,
+JSON name and type. A type is ``text``, ``integer``, ``number``, ``flag``, ``bytes``, ``json`` (JSON text),
+``Quantity``, ``IntOrString``, ``Time``, ``MicroTime``, or a message from the same table, the core group or meta/v1. The
+modifiers are:
 
-The texts describe Kubernetes 1.37. ``tests/unit/master/apiserver/formats/test_protobuf_schema.py`` compares them with
-the types inside kubectl, and so names what a newer version has added. Source: generated.proto of the packages.
+- ``*type``: a repeated field.
+- ``{type}``: a map with string keys.
+- ``type?``: encoders only send the field if it is set, so its zero value is meaningful. Other fields are always sent.
+- ``+name``: in JSON, the message's fields are inlined in place of this field.
+- ``=name``: in JSON, this field's value replaces the enclosing message.
+
+The tables describe Kubernetes 1.37. ``tests/unit/master/apiserver/formats/test_protobuf_schema.py`` compares them with
+the types compiled into kubectl, and reports what a newer version has added.
+
+Source: generated.proto of the Kubernetes API packages.
 """
 
 from __future__ import annotations
@@ -32,7 +37,7 @@ VERSIONS = frozenset(version for part in _MODULES for version in part.TABLES)
 
 
 class ProtobufField(NamedTuple):
-    """Describe one field. ``api_version`` is the version whose texts define the message ``type``, "" for a scalar."""
+    """One field of a message. ``api_version`` names the table that defines ``type``, or is "" for a scalar."""
 
     name: str
     type: str
@@ -45,20 +50,29 @@ class ProtobufField(NamedTuple):
 
 
 def api_version_of(api_version: str, name: str) -> str:
-    """Return the version whose texts define ``name`` when ``api_version`` uses it; "" for an unknown message."""
-    return next((home for home in (api_version, CORE, META) if home in VERSIONS and name in message_texts(home)), "")
+    """Return the version whose table defines ``name`` as used by ``api_version``, or "" for an unknown message."""
+    return next(
+        (
+            schema_version
+            for schema_version in (api_version, CORE, META)
+            if schema_version in VERSIONS and name in message_texts(schema_version)
+        ),
+        "",
+    )
 
 
 @cache
-def message_fields(home: str, name: str) -> Mapping[int, ProtobufField]:
-    """Return the fields of a message by number. Raises KeyError for one that ``api_version`` does not define."""
+def message_fields(schema_version: str, name: str) -> Mapping[int, ProtobufField]:
+    """Return a message's fields by number. Raises KeyError if ``schema_version`` does not define the message."""
     fields: dict[int, ProtobufField] = {}
-    for number, json_name, form in (each.split() for each in message_texts(home)[name].split(",") if each.strip()):
+    for number, json_name, form in (
+        each.split() for each in message_texts(schema_version)[name].split(",") if each.strip()
+    ):
         type_name = form.strip("*{}?")
         fields[int(number)] = ProtobufField(
             name=json_name.lstrip("+="),
             type=type_name,
-            api_version="" if type_name in SCALAR_TYPES else api_version_of(home, type_name),
+            api_version="" if type_name in SCALAR_TYPES else api_version_of(schema_version, type_name),
             repeated=form[0] == "*",
             map=form[0] == "{",
             inline=json_name[0] == "+",
@@ -69,7 +83,7 @@ def message_fields(home: str, name: str) -> Mapping[int, ProtobufField]:
 
 
 @cache
-def message_texts(home: str) -> Mapping[str, str]:
-    """Return the text of each message in one of VERSIONS."""
-    texts = "".join(part.TABLES.get(home, "") for part in _MODULES)
+def message_texts(schema_version: str) -> Mapping[str, str]:
+    """Return the table entry of each message in one of VERSIONS."""
+    texts = "".join(part.TABLES.get(schema_version, "") for part in _MODULES)
     return {name: listed for name, _, listed in (entry.partition(":") for entry in re.split(r"\n(?! )", texts)) if name}

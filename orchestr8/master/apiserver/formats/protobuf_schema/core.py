@@ -1,4 +1,4 @@
-"""List the messages that all objects share, and those of the core group except pods. Source: meta/v1, core/v1."""
+"""Messages shared by all objects, and those of the core group except pods. Source: meta/v1, core/v1."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""List the messages of the kinds that storage and device drivers use."""
+"""Messages of the kinds that storage and device drivers use."""
 
 from __future__ import annotations
 

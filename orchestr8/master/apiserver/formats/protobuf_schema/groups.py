@@ -1,4 +1,4 @@
-"""List the messages of all other API groups, from access rules and networking to custom resource definitions."""
+"""Messages of the remaining API groups, including RBAC, networking and custom resource definitions."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""List the messages of pods, and of what creates, scales and protects them.
-Source: the API groups named below.
-"""
+"""Messages of pods, workloads, autoscalers and disruption budgets. Source: the API groups named below."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""Implement the subresource ``proxy`` of pods and Services, which passes any HTTP request to a port of a pod.
+"""The ``proxy`` subresource of pods, Services and nodes, which forwards HTTP requests.
 
-| file | question |
+| file | purpose |
 |---|---|
-| handler.py | how does a request reach the pod, and the response the client: read this first |
-| exchange.py | how is the request sent, and the response relayed |
-| nodes.py | how is the kubelet's API of a node reached |
-| targets.py | which pod and port does the path mean |
-| headers.py | which headers are passed on, and how are the pod's addresses rewritten for clients |
-| html_links.py | how are links in HTML rewritten |
+| handler.py | the path of a request to the pod and back; read this first |
+| exchange.py | sending the request and relaying the response |
+| nodes.py | proxying to a node's kubelet API |
+| targets.py | resolving the path to a pod and port |
+| headers.py | filtering headers and rewriting the pod's URLs |
+| html_links.py | rewriting links in HTML |
 
 Source: Kubernetes, "Access Services Running on Clusters" and the reference of ``connect...Proxy``.
 """

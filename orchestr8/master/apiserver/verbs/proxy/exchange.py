@@ -1,6 +1,6 @@
-"""Send one HTTP request over an open stream and relay the response in chunks: no more is read than the client takes.
+"""Send one HTTP request over an open stream and relay the response, reading only as fast as the client does.
 
-When the server switches protocols, as for a WebSocket, bytes are copied both ways until one side closes.
+If the server switches protocols, as for a WebSocket, bytes are copied in both directions until one side closes.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.messages import ClientGone, ClientSocket, Relay
-from orchestr8.master.apiserver.verbs.proxy import headers as fronts
+from orchestr8.master.apiserver.verbs.proxy import headers as proxy_headers
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.html_links import HtmlLinkRewriter
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 
 _READ_BYTES = 64 * limits.KIB
-_HTML_CHUNK_BYTES = 4 * limits.KIB  # of HTML rewritten at once: it takes a millisecond, then other tasks run
+_HTML_CHUNK_BYTES = 4 * limits.KIB  # about a millisecond of rewriting, after which other tasks can run
 
 
 def unverified_tls() -> ssl.SSLContext:
-    """Accept any certificate of the pod, as Kubernetes does: the path to the pod belongs to the cluster."""
+    """Return a context that accepts any certificate, as Kubernetes does: the path to the pod is inside the cluster."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -34,18 +34,17 @@ def unverified_tls() -> ssl.SSLContext:
 async def exchange(
     stream: trio.abc.Stream, head: h11.Request, body: bytes, relay: Relay, addresses: AddressRewriter | None
 ) -> None:
-    """Send the request and relay the response; without ``addresses`` nothing in it is rewritten.
+    """Send the request and relay the response. If ``addresses`` is None, nothing is rewritten.
 
-    Raises ClientGone, and for errors of the pod Orchestr8Error, BrokenResourceError and RemoteProtocolError.
+    Raises ClientGone, or Orchestr8Error, BrokenResourceError or RemoteProtocolError if the pod fails.
     """
     http = h11.Connection(h11.CLIENT, max_incomplete_event_size=limits.HTTP_HEADER_BYTES)
     parts = [http.send(head), http.send(h11.Data(data=body)) if body else b"", http.send(h11.EndOfMessage())]
     failure: Exception | None = None
 
     async def send_request() -> None:
-        with suppress(
-            Orchestr8Error, trio.BrokenResourceError
-        ):  # the pod may have answered all the same: reading its response will show
+        # The pod may have responded even if the send fails, so leave error handling to the reader.
+        with suppress(Orchestr8Error, trio.BrokenResourceError):
             await stream.send_all(b"".join(part for part in parts if part))
 
     async with trio.open_nursery() as nursery:
@@ -60,16 +59,16 @@ async def exchange(
 
 
 async def _copy_both_ways(stream: trio.abc.Stream, early: bytes, client: ClientSocket) -> None:
-    """Copy until either side closes or breaks. ``early`` has what the server sent right after its headers."""
+    """Copy until either side closes or fails. ``early`` holds the bytes that followed the server's headers."""
 
-    async def inward() -> None:
+    async def copy_to_server() -> None:
         with suppress(Orchestr8Error, ClientGone, trio.BrokenResourceError):
             while (data := await client.receive()) is not None:
                 await stream.send_all(data)
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(inward)
+        nursery.start_soon(copy_to_server)
         with suppress(Orchestr8Error, ClientGone, trio.BrokenResourceError):
             while data := early or bytes(await stream.receive_some(_READ_BYTES)):
                 early = b""
@@ -86,22 +85,24 @@ async def _relay_response(
             case h11.NEED_DATA:
                 http.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
             case h11.InformationalResponse(status_code=101):
-                assert relay.switch is not None  # h11 lets a 101 through only if the client has asked for it
+                assert relay.switch is not None  # h11 only accepts a 101 if the client requested an upgrade
                 headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
                 agreed = (("connection", "Upgrade"), *(each for each in headers if each[0] == "upgrade"))
-                client = await relay.switch((*agreed, *fronts.client_response_headers(headers, None, rewritten=False)))
+                client = await relay.switch(
+                    (*agreed, *proxy_headers.client_response_headers(headers, None, rewritten=False))
+                )
                 await _copy_both_ways(stream, http.trailing_data[0], client)
                 return
             case h11.Response():
                 headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers]
                 rewriter = (
                     HtmlLinkRewriter(addresses.to_client_address)
-                    if addresses is not None and fronts.is_readable_html(event.status_code, dict(headers))
+                    if addresses is not None and proxy_headers.is_readable_html(event.status_code, dict(headers))
                     else None
                 )
                 await relay.begin(
                     event.status_code,
-                    fronts.client_response_headers(headers, addresses, rewritten=rewriter is not None),
+                    proxy_headers.client_response_headers(headers, addresses, rewritten=rewriter is not None),
                 )
             case h11.Data() if rewriter is not None:
                 for start in range(0, len(event.data), _HTML_CHUNK_BYTES):
@@ -114,4 +115,4 @@ async def _relay_response(
                     await relay.send(data)
                 return
             case h11.ConnectionClosed():
-                raise unavailable("it has closed the connection")
+                raise unavailable("it closed the connection")

@@ -1,7 +1,7 @@
-"""Pass one request to a pod and its response back, in chunks: no more is read than the client takes.
+"""Forward one request to a pod and relay its response, reading only as fast as the client does.
 
-The worker that runs the pod makes the connection, from inside the pod's network to the pod's own address. So a request
-can only reach what other pods can reach there, and nothing that belongs to a master or a node.
+The pod's worker opens the connection from inside the pod's network namespace to the pod's own IP address. A request can
+therefore only reach what other pods could reach, and nothing that belongs to a master or a node.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from orchestr8.master.apiserver.messages import (
 from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
 from orchestr8.master.apiserver.verbs import writes
-from orchestr8.master.apiserver.verbs.proxy import headers as fronts
+from orchestr8.master.apiserver.verbs.proxy import headers as proxy_headers
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange, unverified_tls
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.nodes import node_response
@@ -48,32 +48,33 @@ from orchestr8.master.apiserver.verbs.proxy.targets import (
 
 
 class ProxyHandler:
-    """Pass on the proxied requests of one master."""
+    """One master's handler for proxy requests."""
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
-        self._limiters: WeakValueDictionary[str, trio.CapacityLimiter] = WeakValueDictionary()  # by node
+        self._limiters: WeakValueDictionary[str, trio.CapacityLimiter] = WeakValueDictionary()  # keyed by node
 
     async def answer(self, target: ResourceTarget, request: Request) -> Response | RelayedResponse:
         """Return the response of the pod or node.
 
-        Raises NotFound (the pod or Service), BadRequest (an invalid name) and HttpError 503 (nothing serves there).
+        Raises NotFound (no such pod or Service), BadRequest (invalid name) or HttpError 503 (no backend is available).
         """
         proxied_name = parse_proxy_target(target.name)
         obj = (await writes.find_stored(self._deps, msgspec.structs.replace(target, name=proxied_name.name))).obj
         if isinstance(obj, Node):
             return node_response(self._deps.sessions, obj, proxied_name.port, request, self._limiter(obj.metadata.name))
         backend = self._backend(obj, proxied_name)
-        prefix, path = map(fronts.quote_path, split_proxy_path(request.path))
+        prefix, path = map(proxy_headers.quote_path, split_proxy_path(request.path))
         query = f"?{request.query.raw}" if request.query.raw else ""
-        # Without the slash, relative links would miss the pod.
-        if not path and request.method in ("GET", "HEAD") and not fronts.asks_to_switch(request):
+        # Without the trailing slash, relative links would point outside the pod.
+        if not path and request.method in ("GET", "HEAD") and not proxy_headers.asks_to_switch(request):
             return Response(301, content_type=TEXT, headers=(("location", f"{prefix}/{query}"),))
         head = h11.Request(
             method=request.method,
             target=f"{path or '/'}{query}",
             headers=[
-                (name.encode(), value.encode()) for name, value in fronts.pod_request_headers(request, backend.host)
+                (name.encode(), value.encode())
+                for name, value in proxy_headers.pod_request_headers(request, backend.host)
             ],
         )
         addresses = AddressRewriter(
@@ -83,19 +84,19 @@ class ProxyHandler:
         async def run(relay: Relay) -> None:
             try:
                 with trio.CancelScope(deadline=trio.current_time() + limits.PROXY_CONNECT_SECONDS) as scope:
-                    async with self._connected(backend, tls=proxied_name.tls) as stream:
+                    async with self._connect(backend, tls=proxied_name.tls) as stream:
                         scope.deadline = math.inf
                         await exchange(stream, head, request.body, relay, addresses)
             except (Orchestr8Error, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
                 reason = error.message if isinstance(error, Orchestr8Error) else str(error.__cause__ or error)
-                raise unavailable(f"{backend} does not answer: {reason or type(error).__name__}") from error
+                raise unavailable(f"{backend} is not responding: {reason or type(error).__name__}") from error
             if scope.cancelled_caught:
                 raise unavailable(f"{backend} could not be reached within {limits.PROXY_CONNECT_SECONDS} s")
 
         return RelayedResponse(run)
 
     def _backend(self, obj: Object, proxied_name: ProxyTarget) -> PodPort:
-        """Return the port to connect to; for a Service, that of any ready pod."""
+        """Return the port to connect to. For a Service, pick a random ready pod."""
         if isinstance(obj, Pod):
             return pod_port(obj, proxied_name)
         assert isinstance(obj, Service)
@@ -106,8 +107,8 @@ class ProxyHandler:
         return self._limiters.setdefault(node, trio.CapacityLimiter(limits.PROXY_REQUESTS_PER_NODE))
 
     @asynccontextmanager
-    async def _connected(self, backend: PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
-        """Connect to the pod. When too many requests are open on its node, wait: logs and exec need streams too."""
+    async def _connect(self, backend: PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
+        """Connect to the pod. Wait if its node has too many open requests, to leave streams for logs and exec."""
         node = backend.pod.spec.node_name or ""
         params = {"uid": backend.pod.metadata.uid, "port": backend.port, "address": backend.address}
         async with self._limiter(node), self._deps.sessions.open_stream(node, "pod.port_forward", params) as stream:

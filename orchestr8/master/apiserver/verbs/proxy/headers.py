@@ -1,8 +1,8 @@
-"""Select the headers that pass between a client and a pod behind the proxy, and rewrite the addresses in them. Pure.
+"""Filter the headers that pass between a client and a proxied pod, and rewrite the URLs in them. Pure.
 
-The pod serves ``/``; its clients find it below ``/api/v1/namespaces/NS/pods/NAME/proxy``. The pod is told so in
-``X-Forwarded-Uri``, and where it sends a client to an address of its own, the address is rewritten to the one that the
-client must use. The client's credentials for this API server are not passed on.
+The pod serves ``/``, but clients reach it under ``/api/v1/namespaces/NS/pods/NAME/proxy``. The pod receives that path
+in ``X-Forwarded-Uri``, and its redirects to its own URLs are rewritten to use it. The client's API credentials are not
+forwarded.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from urllib.parse import quote
 from orchestr8.master.apiserver.messages import Headers, Request
 
 _ADDRESS = re.compile(r"(?:(?:https?:)?//([^/?#]*))?(.*)", re.DOTALL | re.IGNORECASE)
-_SAFE_CHARS = "/$&+,:;=@~!*'()"  # allowed in a path as they are
+_SAFE_CHARS = "/$&+,:;=@~!*'()"  # allowed in a path without escaping
 
-# Headers that concern one connection only (RFC 9110, section 7.6.1).
+# Hop-by-hop headers (RFC 9110, section 7.6.1).
 _HOP_BY_HOP = frozenset(
     (
         "connection",
@@ -33,25 +33,25 @@ _HOP_BY_HOP = frozenset(
 )
 _CREDENTIALS = ("authorization", "impersonate-", "x-remote-")
 _REPLACED = ("accept-encoding", "content-length", "expect", "host", "x-forwarded-for", "x-forwarded-uri")
-# Permissions that a pod gives to other origins would apply to the whole API.
+# A pod's CORS headers would apply to the whole API.
 _CORS_PREFIX = "access-control-allow-"
 
 
 @dataclass(frozen=True, slots=True)
 class AddressRewriter:
-    """Rewrite the addresses of a pod for its clients.
+    """Rewriter of a pod's URLs into URLs that work through the proxy.
 
-    ``prefix`` is the path at which clients find the pod's ``/``. ``hosts`` are the host names by which clients or the
-    pod refer to the pod.
+    ``prefix`` is the proxy path of the pod's ``/``. ``hosts`` holds the host names that clients or the pod use for the
+    pod.
     """
 
     prefix: str
     hosts: frozenset[str]
 
     def to_client_address(self, address: str) -> str:
-        """Rewrite an address that the pod gives to the one that its client must request."""
+        """Convert a URL from the pod into the URL that the client must request."""
         match = _ADDRESS.fullmatch(address)
-        assert match is not None  # the pattern matches any text
+        assert match is not None  # the pattern matches any string
         host, path = match.groups()
         if not path.startswith("/") if host is None else host not in self.hosts:
             return address
@@ -60,12 +60,12 @@ class AddressRewriter:
 
 
 def quote_path(path: str) -> str:
-    """Encode a decoded path for a URL."""
+    """Percent-encode a path."""
     return quote(path, _SAFE_CHARS)
 
 
 def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]]:
-    """Yield the headers for the pod; ``host`` is used when the client names none."""
+    """Yield the headers to send to the pod. ``host`` is the default for the Host header."""
     headers = request.headers
     dropped = _HOP_BY_HOP | _connection_options(headers.get("connection", ""))
     yield "host", headers.get("host", host)
@@ -73,7 +73,7 @@ def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]
         if name not in dropped and name not in _REPLACED and not name.startswith(_CREDENTIALS):
             yield name, value
     if "text/html" in headers.get("accept", ""):
-        yield "accept-encoding", "identity"  # the links in the page must be readable
+        yield "accept-encoding", "identity"  # compressed HTML could not be rewritten
     elif "accept-encoding" in headers:
         yield "accept-encoding", headers["accept-encoding"]
     if request.body or "content-length" in headers or "transfer-encoding" in headers:
@@ -89,30 +89,30 @@ def pod_request_headers(request: Request, host: str) -> Iterator[tuple[str, str]
 
 
 def asks_to_switch(request: Request) -> bool:
-    """Return whether the client wants a WebSocket or SPDY."""
+    """Return whether the client requests an upgrade to WebSocket or SPDY."""
     return request.upgrade or request.spdy
 
 
 def client_response_headers(
-    headers: Iterable[tuple[str, str]], front: AddressRewriter | None, *, rewritten: bool
+    headers: Iterable[tuple[str, str]], rewriter: AddressRewriter | None, *, rewritten: bool
 ) -> Headers:
-    """Return the headers of the pod's response for the client, with names in lower case.
+    """Return the pod's response headers to send to the client, with lower-case names.
 
-    ``rewritten`` says that the body will have another length.
+    ``rewritten`` means that the body is modified, so its length will change.
     """
     headers = list(headers)
     dropped = _HOP_BY_HOP.union(*(_connection_options(value) for name, value in headers if name == "connection"))
     if rewritten or any(name == "transfer-encoding" for name, _ in headers):
         dropped |= {"content-length"}
     return tuple(
-        (name, front.to_client_address(value) if name == "location" and front is not None else value)
+        (name, rewriter.to_client_address(value) if name == "location" and rewriter is not None else value)
         for name, value in headers
         if name not in dropped and not name.startswith(_CORS_PREFIX)
     )
 
 
 def is_readable_html(status: int, headers: Mapping[str, str]) -> bool:
-    """Return whether a body is HTML that can be rewritten: a whole page without compression."""
+    """Return whether a body is HTML that can be rewritten: a complete, uncompressed page."""
     kind = headers.get("content-type", "").partition(";")[0].strip().lower()
     return kind == "text/html" and status != 206 and headers.get("content-encoding", "identity") == "identity"
 

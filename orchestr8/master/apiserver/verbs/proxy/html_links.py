@@ -1,6 +1,6 @@
-"""Rewrite the links in a pod's HTML while the page passes through, so that clients can follow them. Pure.
+"""Rewrite the links in a pod's HTML as it streams through the proxy, so that clients can follow them. Pure.
 
-The memory that this takes is small: only an opening tag that is still incomplete is held back.
+Memory use is small, because only an incomplete opening tag is buffered.
 """
 
 from __future__ import annotations
@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-_TAG_BYTES = 8 * 1024  # a longer tag passes unchanged, with the data behind it
+_TAG_BYTES = 8 * 1024  # a longer tag, and the data after it, is passed through unchanged
 
-# Attributes that contain an address (HTML, "Index of attributes", and older ones that browsers still support).
-_ADDRESSES = {
+# Attributes that contain a URL (HTML, "Index of attributes", plus legacy ones that browsers still support).
+_URL_ATTRIBUTES = {
     b"a": (b"href",),
     b"applet": (b"codebase",),
     b"area": (b"href",),
@@ -37,8 +37,8 @@ _ADDRESSES = {
     b"track": (b"src",),
     b"video": (b"src", b"poster"),
 }
-_TEXT_ELEMENTS = (b"iframe", b"script", b"style", b"textarea", b"title")  # the content of these elements is not markup
-_ELEMENT_NAMES = b"|".join(sorted({*_ADDRESSES, *_TEXT_ELEMENTS}))
+_TEXT_ELEMENTS = (b"iframe", b"script", b"style", b"textarea", b"title")  # their content is not markup
+_ELEMENT_NAMES = b"|".join(sorted({*_URL_ATTRIBUTES, *_TEXT_ELEMENTS}))
 
 # All quantifiers are possessive, so that no page can cause backtracking.
 _NEXT = re.compile(
@@ -48,19 +48,19 @@ _TAG = re.compile(rb"""<(?:[^>"']++|"[^"]*+"|'[^']*+')*+>""")
 _ATTRIBUTE = re.compile(rb"""(?<=[\s"'/])([^\s"'<>/=]++)(\s*+=\s*+)("[^"]*+"|'[^']*+'|[^\s"'>]++)""")
 _END_OF_COMMENT = re.compile(rb"-->")
 _ENDS = {name: re.compile(rb"</" + name, re.IGNORECASE) for name in _TEXT_ELEMENTS}
-_END_BYTES = max(len(name) for name in _TEXT_ELEMENTS) + 1  # the longest part of an end tag that may have arrived
+_END_BYTES = max(len(name) for name in _TEXT_ELEMENTS) + 1  # the longest possible partial end tag
 
 
 class HtmlLinkRewriter:
-    """Rewrite one page; ``outside`` converts an address of the pod to the one for clients."""
+    """Rewriter for one page. ``rewrite_url`` converts a pod URL into the URL for clients."""
 
-    def __init__(self, outside: Callable[[str], str]) -> None:
-        self._outside = outside
+    def __init__(self, rewrite_url: Callable[[str], str]) -> None:
+        self._rewrite_url = rewrite_url
         self._incomplete_tag = b""
-        self._end: re.Pattern[bytes] | None = None  # the end of the current comment or element, if inside of one
+        self._end: re.Pattern[bytes] | None = None  # terminator of the current comment or text element, if any
 
     def feed(self, chunk: bytes) -> bytes:
-        """Return as much of the page as can be rewritten by now."""
+        """Return as much of the page as can be rewritten so far."""
         data, position, output = self._incomplete_tag + chunk, 0, []
         while position < len(data):
             if self._end is not None:
@@ -87,19 +87,19 @@ class HtmlLinkRewriter:
                     position = len(data)
                 break
             name = match["name"].lower()
-            output.append(self._tag(name, tag[0]))
+            output.append(self._rewrite_tag(name, tag[0]))
             position = tag.end()
             self._end = _ENDS.get(name)
         self._incomplete_tag = data[position:]
         return b"".join(output)
 
     def finish(self) -> bytes:
-        """Return what was held back, at the end of the page."""
+        """Return the buffered remainder at the end of the page."""
         rest, self._incomplete_tag = self._incomplete_tag, b""
         return rest
 
-    def _tag(self, name: bytes, tag: bytes) -> bytes:
-        addresses = _ADDRESSES.get(name, ())
+    def _rewrite_tag(self, name: bytes, tag: bytes) -> bytes:
+        addresses = _URL_ATTRIBUTES.get(name, ())
 
         def rewrite(match: re.Match[bytes]) -> bytes:
             attribute, equals, value = match.groups()
@@ -107,6 +107,6 @@ class HtmlLinkRewriter:
                 return match[0]
             quote = value[:1] if value[:1] in (b'"', b"'") else b""
             address = value[len(quote) : len(value) - len(quote)].decode("latin-1")
-            return attribute + equals + quote + self._outside(address).encode("latin-1") + quote
+            return attribute + equals + quote + self._rewrite_url(address).encode("latin-1") + quote
 
         return _ATTRIBUTE.sub(rewrite, tag) if addresses else tag

@@ -1,4 +1,4 @@
-"""Pass a request for ``nodes/NAME/proxy`` to the kubelet's API of that node, over the worker's own connection."""
+"""Forward ``nodes/NAME/proxy`` requests to the node's kubelet API, over the worker's existing connection."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from orchestr8.master.apiserver.routes import split_proxy_path
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
 
 _HEAD_SECONDS = 60.0
-# A node says what its answer is, and a browser would show it with the rights that it has at this API.
-_INERT = (("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox"))
+# The node chooses the content type, and a browser would otherwise render the response with its API credentials.
+_SANDBOX_HEADERS = (("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox"))
 
 
 class _Head(msgspec.Struct):
@@ -30,15 +30,16 @@ class _Head(msgspec.Struct):
 def node_response(
     sessions: Sessions, node: Node, port: str, request: Request, limiter: trio.CapacityLimiter
 ) -> RelayedResponse:
-    """Return the node's response. ``port`` is the one in the path, or "". Raises BadRequest and HttpError 405."""
+    """Return the node's response. ``port`` is the port in the path, or "". Raises BadRequest or HttpError 405."""
     endpoints, name = node.status.daemon_endpoints, node.metadata.name
-    own_port = (endpoints and endpoints.kubelet_endpoint and endpoints.kubelet_endpoint.port) or KUBELET_PORT
-    if port not in ("", str(own_port)):
+    kubelet_port = (endpoints and endpoints.kubelet_endpoint and endpoints.kubelet_endpoint.port) or KUBELET_PORT
+    if port not in ("", str(kubelet_port)):
         raise BadRequest(
-            f"of a node only the kubelet's port {own_port} is proxied: use the proxy of the pod that listens"
+            f"only the kubelet port {kubelet_port} of a node can be proxied: use the proxy of the pod that listens on "
+            "the port"
         )
     if request.method not in ("GET", "HEAD"):
-        raise HttpError(405, "MethodNotAllowed", "the kubelet's API only reads: use GET")
+        raise HttpError(405, "MethodNotAllowed", "the kubelet API is read-only: use GET")
     path = split_proxy_path(request.path)[1]
 
     async def run(relay: Relay) -> None:
@@ -49,11 +50,11 @@ def node_response(
                     scope.relative_deadline = _HEAD_SECONDS
                     head = msgspec.convert(await stream.receive(), _Head)
                     scope.deadline = math.inf
-                    await relay.begin(head.status, (("content-type", head.content_type), *_INERT))
+                    await relay.begin(head.status, (("content-type", head.content_type), *_SANDBOX_HEADERS))
                     with suppress(trio.EndOfChannel):
                         while request.method == "GET":
                             await relay.send(msgspec.convert(await stream.receive(), bytes))
         except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel, msgspec.ValidationError) as error:
-            raise unavailable(f"node {name} does not answer: {str(error) or 'nothing came in time'}") from error
+            raise unavailable(f"node {name} is not responding: {str(error) or 'timed out'}") from error
 
     return RelayedResponse(run)

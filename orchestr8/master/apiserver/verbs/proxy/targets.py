@@ -1,7 +1,7 @@
-"""Find the port of a pod that a proxied request is for. Pure.
+"""Resolve the target of a proxy request to a pod and port. Pure.
 
-The path names it as ``NAME``, ``NAME:PORT`` or ``SCHEME:NAME:PORT``, where the scheme is http or https and the port may
-be left out after its colon.
+The path specifies ``NAME``, ``NAME:PORT`` or ``SCHEME:NAME:PORT``. The scheme is http or https, and the port may be
+empty.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from orchestr8.store.view import View
 
 @dataclass(frozen=True, slots=True)
 class ProxyTarget:
-    """Hold what the path names. ``port`` is a number, or for a Service also a name; "" means the usual port."""
+    """The target named in the path. ``port`` is a number, a Service port name, or "" for the default port."""
 
     name: str
     port: str = ""
@@ -29,7 +29,7 @@ class ProxyTarget:
 
 @dataclass(frozen=True, slots=True)
 class PodPort:
-    """Hold a port at ``address``, which is the pod's own."""
+    """A port on a pod. ``address`` is one of the pod's own IP addresses."""
 
     pod: Pod
     address: str
@@ -37,7 +37,7 @@ class PodPort:
 
     @property
     def host(self) -> str:
-        """Return address and port as in a URL."""
+        """Return the address and port in URL form."""
         return f"[{self.address}]:{self.port}" if ":" in self.address else f"{self.address}:{self.port}"
 
     def __str__(self) -> str:
@@ -45,7 +45,7 @@ class PodPort:
 
 
 def unavailable(reason: str) -> HttpError:
-    """Return a 503 that clients do not retry by themselves: the pod may have done what it was asked for."""
+    """Return a 503 that clients do not retry automatically, because the pod may have processed the request."""
     return HttpError(503, "ServiceUnavailable", reason)
 
 
@@ -54,43 +54,45 @@ def parse_proxy_target(text: str) -> ProxyTarget:
     parts = text.split(":")
     scheme = parts.pop(0) if len(parts) == 3 else ""
     if len(parts) > 2 or not parts[0] or scheme not in ("", "http", "https"):
-        raise BadRequest(f"{text[:80]!r} is nothing to proxy to: give NAME, NAME:PORT, https:NAME: or https:NAME:PORT")
+        raise BadRequest(
+            f"{text[:80]!r} is not a valid proxy target: use NAME, NAME:PORT, https:NAME: or https:NAME:PORT"
+        )
     return ProxyTarget(parts[0], parts[1] if len(parts) == 2 else "", tls=scheme == "https")
 
 
 def pod_port(pod: Pod, requested: ProxyTarget) -> PodPort:
-    """Return the requested port of the pod, or else the first that a container declares.
+    """Return the requested port of the pod, or by default the first port that a container declares.
 
-    Raises BadRequest and HttpError 503.
+    Raises BadRequest or HttpError 503.
     """
     declared = [str(port.container_port) for container in pod.spec.containers for port in container.ports]
     port = requested.port or next(iter(declared), "443" if requested.tls else "80")
     if not is_port(port):
-        raise BadRequest(f"{port[:40]!r} is no port of a pod: give a number from 1 to 65535")
+        raise BadRequest(f"{port[:40]!r} is not a valid pod port: must be a number from 1 to 65535")
     if not pod.spec.node_name or not pod.status.pod_ip or pod.has_finished:
         raise unavailable(f"pod {pod.metadata.name} is not running. Current status={pod.status.phase}")
     return PodPort(pod, pod.status.pod_ip, int(port))
 
 
 def service_pod_ports(view: View, service: Service, requested: ProxyTarget) -> list[PodPort]:
-    """Return the port at each ready pod of the Service, at least one. Raises HttpError 503.
+    """Return the port on each ready pod of the Service. Raises HttpError 503 if there is none.
 
-    An endpoint that is not a pod of the same namespace is left out, whoever wrote it: a Service must not lead to where
-    its users may not go.
+    Endpoints that are not pods in the same namespace are skipped, no matter who wrote them, so that a Service cannot
+    give its users access to anything else.
     """
-    backends = list(_pod_ports(view, service, _port_of(service, requested.port).name or ""))
+    backends = list(_pod_ports(view, service, _find_service_port(service, requested.port).name or ""))
     if not backends:
         raise unavailable(f"no endpoints available for service {service.metadata.name}: none of its pods is ready")
     return backends
 
 
-def _port_of(service: Service, requested: str) -> ServicePort:
+def _find_service_port(service: Service, requested: str) -> ServicePort:
     ports = [port for port in service.spec.ports if (port.protocol or "TCP") == "TCP"]
     for port in ports:
         if requested == str(port.port) or requested == (port.name or "") or (not requested and len(ports) == 1):
             return port
     available = ", ".join(f"{port.name}:{port.port}" if port.name else str(port.port) for port in ports)
-    missing = f"port {requested[:80]}" if requested else "port without a name"
+    missing = f"port {requested[:80]}" if requested else "unnamed port"
     raise unavailable(f"service {service.metadata.name} has no {missing}, only {available or 'none'}")
 
 

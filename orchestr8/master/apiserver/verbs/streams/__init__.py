@@ -1,5 +1,4 @@
-"""Connect clients to pods for as long as both want: logs, exec, attach and port-forward.
+"""Long-running connections between clients and pods: logs, exec, attach and port-forward.
 
-All of it uses the connection that the pod's worker holds to a master (master/nodes/sessions.py), so any master serves
-it.
+They all use the connection from the pod's worker to a master (master/nodes/sessions.py), so any master can serve them.
 """

@@ -1,6 +1,7 @@
-"""Speak Kubernetes' base64 variants of the WebSocket protocols, for clients that can only handle text.
+"""The base64 variants of Kubernetes' WebSocket protocols, for clients that can only handle text.
 
-A message of a protocol with channels is the channel's number as a digit, then its data in base64.
+In a protocol with channels, a message is the channel number as a digit, followed by the data in base64.
+
 Source: Kubernetes, base64.channel.k8s.io and base64.binary.k8s.io.
 """
 
@@ -16,7 +17,7 @@ _ZERO = ord("0")
 
 
 def decoded(socket: ClientSocket, protocol: str) -> ClientSocket:
-    """Return a socket that exchanges the messages of the protocol's binary variant."""
+    """Wrap the socket, if necessary, so that it sends and receives the protocol's binary messages."""
     return _Base64Socket(socket, channels="channel" in protocol) if "base64" in protocol else socket
 
 
@@ -26,7 +27,7 @@ class _Base64Socket:
         self._head_bytes = 1 if channels else 0
 
     async def receive(self) -> bytes | None:
-        """Return the next message. Raises BadRequest for one that is not base64."""
+        """Return the next message. Raises BadRequest if it is not base64."""
         message = await self._socket.receive()
         if message is None:
             return None
@@ -34,7 +35,7 @@ class _Base64Socket:
         try:
             return channel + base64.b64decode(message[self._head_bytes :])
         except binascii.Error as error:
-            raise BadRequest(f"a message is not base64, as the chosen protocol requires: {error}") from error
+            raise BadRequest(f"a message is not base64, which the negotiated protocol requires: {error}") from error
 
     async def send(self, message: bytes) -> None:
         channel = "".join(chr(_ZERO + number) for number in message[: self._head_bytes])

@@ -1,8 +1,9 @@
-"""Implement exec and attach: connect the input and output of a command or container to a client.
+"""Exec and attach: connect a client to the input and output of a command or container on a worker.
 
-The client uses a WebSocket whose messages start with a channel number: 0 stdin, 1 stdout, 2 stderr, 3 the final Status,
-4 the size of the terminal; version 5 adds 255, which closes a channel. Before version 4, channel 3 has
-the text of an error, or nothing. The worker that runs the pod is at the other end.
+The client uses a WebSocket whose messages start with a channel number: 0 for stdin, 1 for stdout, 2 for stderr, 3 for
+the final Status and 4 for the terminal size. Version 5 adds 255, which closes a channel. Before version 4, channel 3
+carries only the text of an error, if any.
+
 Source: Kubernetes, channel.k8s.io, v4.channel.k8s.io and v5.channel.k8s.io.
 """
 
@@ -37,9 +38,9 @@ from orchestr8.master.apiserver.verbs.streams.pods import (
 )
 from orchestr8.master.apiserver.verbs.streams.spdy_streams import SpdyChannels
 
-_OVER_SPDY = ("v4.channel.k8s.io",)
-_WITH_STATUS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
-SUBPROTOCOLS = (*_WITH_STATUS, "channel.k8s.io", "base64.channel.k8s.io")
+_SPDY_PROTOCOLS = ("v4.channel.k8s.io",)
+_PROTOCOLS_WITH_STATUS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
+SUBPROTOCOLS = (*_PROTOCOLS_WITH_STATUS, "channel.k8s.io", "base64.channel.k8s.io")
 _STDIN, _ERROR, _RESIZE, _CLOSE = 0, 3, 4, 255
 _OUTPUT = {"stdout": b"\x01", "stderr": b"\x02"}
 
@@ -52,7 +53,7 @@ class _TerminalSize(msgspec.Struct, frozen=True, rename="pascal"):
 async def execute(deps: ApiDeps, target: ResourceTarget, request: Request) -> SocketResponse:
     """Run a command in a container.
 
-    Raises NotFound (the pod), BadRequest (invalid parameters) and HttpError 400 for anything but a WebSocket.
+    Raises NotFound (no such pod), BadRequest (invalid parameters) or HttpError 400 (no connection upgrade).
     """
     pod = (await writes.find_stored(deps, target)).obj
     assert isinstance(pod, Pod)
@@ -72,7 +73,7 @@ async def execute(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
 
 
 async def attach(deps: ApiDeps, target: ResourceTarget, request: Request) -> SocketResponse:
-    """Connect to the container's first process; raises like ``execute``."""
+    """Attach to the container's main process. Raises the same errors as ``execute``."""
     pod = (await writes.find_stored(deps, target)).obj
     assert isinstance(pod, Pod)
     container, node = container_of(pod, request.query.text("container")), node_of(pod)
@@ -83,9 +84,9 @@ async def attach(deps: ApiDeps, target: ResourceTarget, request: Request) -> Soc
 
 
 def _requested_channels(request: Request, outputs: bool) -> dict[str, bool]:
-    """Return the channels that the client wants; ``outputs`` is the default for stdout and stderr.
+    """Return the channels that the client requested. ``outputs`` is the default for stdout and stderr.
 
-    Raises BadRequest when it wants none.
+    Raises BadRequest if it requested none.
     """
     query = request.query
     channels = {"stdin": query.flag("stdin"), "stdout": query.flag("stdout", outputs)}
@@ -98,7 +99,7 @@ def _requested_channels(request: Request, outputs: bool) -> dict[str, bool]:
 def _stream_response(
     deps: ApiDeps, node: str, method: str, params: dict[str, Any], request: Request, command: str
 ) -> SocketResponse:
-    protocol = choose_subprotocol(request, _OVER_SPDY if request.spdy else SUBPROTOCOLS, command)
+    protocol = choose_subprotocol(request, _SPDY_PROTOCOLS if request.spdy else SUBPROTOCOLS, command)
 
     channels: ClientSocket | None = None
 
@@ -114,7 +115,7 @@ def _stream_response(
             await send_status(channels, status)
 
     async def send_status(socket: ClientSocket, status: Status) -> None:
-        if request.spdy or protocol in _WITH_STATUS:
+        if request.spdy or protocol in _PROTOCOLS_WITH_STATUS:
             await socket.send(bytes((_ERROR,)) + codec.encode(status))
         elif status.status != "Success":
             await socket.send(bytes((_ERROR,)) + (status.message or "").encode())
@@ -127,11 +128,11 @@ def _stream_response(
 
 
 async def _relay(socket: ClientSocket, stream: WorkerStream) -> Status | None:
-    """Copy both directions until the command ends (return its Status) or the client disconnects (return None)."""
+    """Copy in both directions. Return the Status when the command exits, or None if the client disconnects."""
     status: Status | None = None
     failure: Orchestr8Error | None = None
 
-    async def outward() -> None:
+    async def copy_to_client() -> None:
         nonlocal status, failure
         try:
             while status is None:
@@ -141,35 +142,35 @@ async def _relay(socket: ClientSocket, stream: WorkerStream) -> Status | None:
                 else:
                     status = _exit_status(message)
         except trio.EndOfChannel:
-            status = _exit_status({"error": "the worker ended the stream before the command"})
+            status = _exit_status({"error": "the worker closed the stream before the command finished"})
         except Orchestr8Error as error:
             failure = error
         except ClientGone:
             pass
         nursery.cancel_scope.cancel()
 
-    async def inward() -> None:
+    async def copy_to_worker() -> None:
         nonlocal failure
         try:
             while (message := await socket.receive()) is not None:
-                if (worker_message := _from_client(message)) is not None:
+                if (worker_message := _to_worker_message(message)) is not None:
                     await stream.send(worker_message)
         except ClientGone:
             pass
         except trio.BrokenResourceError:
-            await trio.sleep_forever()  # the command has ended; ``outward`` is about to read its status
+            await trio.sleep_forever()  # the command has exited; ``copy_to_client`` is about to read its status
         except Orchestr8Error as error:
             failure = error
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(outward)
-        nursery.start_soon(inward)
+        nursery.start_soon(copy_to_client)
+        nursery.start_soon(copy_to_worker)
     return status_of(failure) if failure is not None else status
 
 
-def _from_client(message: bytes) -> dict[str, Any] | None:
-    """Convert one WebSocket message to one for the worker; None when it has no meaning."""
+def _to_worker_message(message: bytes) -> dict[str, Any] | None:
+    """Convert a WebSocket message into a message for the worker, or return None to ignore it."""
     if not message:
         return None
     channel, data = message[0], message[1:]

@@ -1,8 +1,8 @@
-"""Implement port-forward: connect a client to ports inside a pod.
+"""Port-forward: connect a client to ports inside a pod.
 
-``forward`` selects the protocol: kubectl's SPDY in a WebSocket (spdy_streams.py), or channels in the messages of a
-WebSocket for other clients. In both, each connection is one stream to the worker, which carries plain bytes and ends
-when the pod closes it.
+``forward`` negotiates the protocol: SPDY tunnelled in a WebSocket for kubectl (spdy_streams.py), or WebSocket channels
+for other clients. Either way, each connection uses one stream to the worker, which carries raw bytes until the pod
+closes the connection.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol, is_port, node_of
 
 SPDY_TUNNEL = "SPDY/3.1+portforward.k8s.io"
-SPDY_ONLY = "portforward.k8s.io"  # SPDY without a WebSocket around it
+SPDY_ONLY = "portforward.k8s.io"  # plain SPDY, without a WebSocket
 CHANNELS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 _CLOSE = 255
 _QUEUED_MESSAGES = 4
 
 
 async def forward(deps: ApiDeps, target: ResourceTarget, request: Request) -> SocketResponse:
-    """Forward connections to ports of the pod.
+    """Forward connections to the pod's ports.
 
-    Raises NotFound (the pod), BadRequest (its state, the ports) and HttpError 400 for anything but a WebSocket.
+    Raises NotFound (no such pod), BadRequest (not running, or invalid ports) or HttpError 400 (no connection upgrade).
     """
     pod = (await writes.find_stored(deps, target)).obj
     assert isinstance(pod, Pod)
@@ -44,20 +44,20 @@ async def forward(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
     protocol = choose_subprotocol(request, (SPDY_ONLY,) if request.spdy else (SPDY_TUNNEL, *CHANNELS), "port-forward")
     ports = () if protocol in (SPDY_TUNNEL, SPDY_ONLY) else _requested_ports(request.query)
 
-    async def to_port(port: int, receive: Receive, send: Send) -> str:
+    async def connect_to_port(port: int, receive: Receive, send: Send) -> str:
         return await connect(deps, node, {"uid": pod.metadata.uid, "port": port}, receive, send)
 
     async def run(socket: ClientSocket) -> None:
         if protocol in (SPDY_TUNNEL, SPDY_ONLY):
-            await spdy_streams.serve_port_forward(socket, to_port)
+            await spdy_streams.serve_port_forward(socket, connect_to_port)
         else:
-            await _serve_channels(decoded(socket, protocol), to_port, ports)
+            await _serve_channels(decoded(socket, protocol), connect_to_port, ports)
 
     return SocketResponse(run, protocol)
 
 
 def _requested_ports(query: Query) -> tuple[int, ...]:
-    """Return the requested ports; ``ports`` may be repeated or separated by commas. Raises BadRequest."""
+    """Return the requested ports. ``ports`` may be repeated or comma-separated. Raises BadRequest."""
     texts = [text for value in query.values("ports") for text in value.split(",") if text]
     if not texts:
         raise BadRequest("query parameter ports is required: the pod's ports, such as ports=8080")
@@ -65,17 +65,18 @@ def _requested_ports(query: Query) -> tuple[int, ...]:
         raise BadRequest(f"at most {limits.PORT_FORWARD_CONNECTIONS} ports can be forwarded at once")
     for text in texts:
         if not is_port(text):
-            raise BadRequest(f"ports={text[:20]}: give port numbers from 1 to 65535")
+            raise BadRequest(f"ports={text[:20]}: must be port numbers from 1 to 65535")
     return tuple(int(text) for text in texts)
 
 
 async def _serve_channels(socket: ClientSocket, connect: Connect, ports: Sequence[int]) -> None:
-    """Serve clients without SPDY (the Python client, kr8s) until all connections have ended or the client leaves.
+    """Serve a client without SPDY (the Python client, kr8s) until it disconnects or all connections close.
 
-    The i-th port in the query has channel 2i for its data and 2i + 1 for errors; the server opens each channel with a
-    message of the port, two bytes, the lower first. Each port is one connection; the socket closes when all have ended.
-    In version 5, a client closes its half of a channel with 255 and the channel's number.
-    Source: Kubernetes, the ``portforward`` WebSocket of the kubelet.
+    The i-th port in the query uses channel 2i for data and 2i + 1 for errors. The server opens each channel by sending
+    the port as two little-endian bytes. Each port is one connection, and the socket closes when all of them have. In
+    version 5, a client closes its side of a channel by sending 255 and the channel number.
+
+    Source: Kubernetes, the kubelet's ``portforward`` WebSocket.
     """
     queues = [trio.open_memory_channel[bytes](_QUEUED_MESSAGES) for _ in ports]
 
@@ -88,7 +89,7 @@ async def _serve_channels(socket: ClientSocket, connect: Connect, ports: Sequenc
                     try:
                         await queues[message[0] // 2][0].send(message[1:])
                     except (trio.BrokenResourceError, trio.ClosedResourceError):
-                        continue  # only this connection has ended
+                        continue  # only this connection has closed
         except (ClientGone, BadRequest):
             pass
         reading.cancel_scope.cancel()

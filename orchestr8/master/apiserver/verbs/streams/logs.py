@@ -1,4 +1,4 @@
-"""Stream the logs of a container from the pod's worker: as plain text, or over a WebSocket in messages."""
+"""Stream a container's logs from the pod's worker, as plain text or as WebSocket messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SUBPROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
 
 async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> StreamResponse | SocketResponse:
-    """Return the log stream. Raises NotFound (the pod) and BadRequest (its container)."""
+    """Return the log stream. Raises NotFound for a missing pod, or BadRequest for a problem with the container."""
     query = request.query
     pod = (await writes.find_stored(deps, target, stale=accepts_stale(request))).obj
     assert isinstance(pod, Pod)
@@ -65,15 +65,15 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
 
 
 async def write_to_socket(socket: ClientSocket, run: Callable[[Send], Awaitable[None]]) -> None:
-    """Write to a WebSocket. A client that disconnects ends the stream, even while there is nothing to send."""
+    """Write to a WebSocket, and stop when the client disconnects, even if there is nothing to send."""
 
-    async def outward() -> None:
-        with suppress(ClientGone, Orchestr8Error):  # the protocol has no message for an error
+    async def copy_to_client() -> None:
+        with suppress(ClientGone, Orchestr8Error):  # the protocol cannot report errors
             await run(socket.send)
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(outward)
+        nursery.start_soon(copy_to_client)
         with suppress(ClientGone):
             while await socket.receive() is not None:
                 pass

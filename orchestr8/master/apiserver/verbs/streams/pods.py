@@ -1,4 +1,4 @@
-"""Find the container and node for a stream, and its protocol; refuse what cannot work, as Kubernetes does. Pure."""
+"""Resolve the container, node and protocol of a stream, with the same checks as Kubernetes. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orchestr8.master.apiserver.messages import HttpError, Request
 
 
 def container_of(pod: Pod, requested: str) -> str:
-    """Return the requested container, or the default one when ``requested`` is empty. Raises BadRequest."""
+    """Return the requested container, or the default container if ``requested`` is empty. Raises BadRequest."""
     spec = pod.spec
     names = [container.name for container in spec.all_containers]
     if requested:
@@ -29,7 +29,7 @@ def container_of(pod: Pod, requested: str) -> str:
 
 
 def node_of(pod: Pod) -> str:
-    """Return the pod's node. Raises BadRequest for a pod without one."""
+    """Return the pod's node. Raises BadRequest if it is not scheduled."""
     if not pod.spec.node_name:
         raise BadRequest(f"pod {pod.metadata.name} does not have a host assigned")
     return pod.spec.node_name
@@ -41,7 +41,7 @@ def check_not_completed(pod: Pod, verb: str) -> None:
 
 
 def check_started(pod: Pod, container: str, *, previous: bool = False) -> None:
-    """Raise BadRequest when the container has not started yet, without a call to the worker."""
+    """Raise BadRequest if the pod's status shows that the container has not started yet."""
     pod_status = pod.status
     statuses = (
         *pod_status.init_container_statuses,
@@ -57,18 +57,18 @@ def check_started(pod: Pod, container: str, *, previous: bool = False) -> None:
 
 
 def choose_subprotocol(request: Request, supported: Sequence[str], action: str) -> str:
-    """Return the first supported protocol that the client offers; "" when it offers none. Raises HttpError 400.
+    """Return the first supported protocol that the client offers, or "" if it offers none. Raises HttpError 400.
 
-    Check everything else before: when a WebSocket is refused, kubectl tries another way, and shows only the error of
-    that one.
+    Do all other checks first. If a WebSocket is rejected, kubectl retries with another protocol and only shows the
+    error from that attempt.
     """
     if not (request.upgrade or request.spdy):
-        raise HttpError(400, "BadRequest", f"{action} needs a WebSocket with one of {', '.join(supported)}")
+        raise HttpError(400, "BadRequest", f"{action} requires a WebSocket with one of {', '.join(supported)}")
     offered = request.subprotocols
     chosen = next((each for each in supported if each in offered), "")
     if offered and not chosen:
         raise HttpError(
-            400, "BadRequest", f"none of {', '.join(offered)[:200]} is spoken here: {', '.join(supported)} are"
+            400, "BadRequest", f"none of {', '.join(offered)[:200]} is supported: use one of {', '.join(supported)}"
         )
     return chosen
 

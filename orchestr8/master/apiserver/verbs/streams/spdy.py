@@ -1,8 +1,9 @@
-"""Parse and write SPDY/3.1 as kubectl uses it for port-forward: bytes in, events out. Pure.
+"""Sans-I/O parser and encoder for SPDY/3.1, as kubectl uses it for port-forward. Pure.
 
-Only what a server needs is here. The client's streams have odd numbers and begin with a header block; each side ends
-its half of a stream with a flag on a frame. kubectl's library has no flow control: WINDOW_UPDATE is ignored, and a side
-that cannot take more stops reading. Data is returned in pieces as it arrives, however long its frame is.
+Only the server's needs are covered. Client streams have odd ids and start with a header block, and each side closes its
+half of a stream with a flag on a frame. kubectl's library has no flow control, so WINDOW_UPDATE is ignored and
+backpressure is applied by not reading. Data is returned in chunks as it arrives, regardless of the frame length.
+
 Source: the SPDY Protocol 3.1 draft, sections 2.2 to 2.6.
 """
 
@@ -23,12 +24,12 @@ _FIN = 0x01
 _SYN_STREAM, _SYN_REPLY, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _HEADERS, _WINDOW_UPDATE = 1, 2, 3, 4, 6, 7, 8, 9
 _VERSION = 3
 _CONTROL_BYTES_MAX = 64 * 1024
-_HEADER_BYTES_MAX = 64 * 1024  # of a decompressed header block
+_HEADER_BYTES_MAX = 64 * 1024  # limit on a decompressed header block
 _HEADERS_MAX = 64
 
 
 class SynStream(msgspec.Struct, frozen=True):
-    """Report that the client has opened a stream; the names of its headers are in lower case."""
+    """The client opened a stream. Header names are in lower case."""
 
     stream: int
     headers: Mapping[str, str]
@@ -36,7 +37,7 @@ class SynStream(msgspec.Struct, frozen=True):
 
 
 class Data(msgspec.Struct, frozen=True):
-    """Report data of a stream; ``last`` ends the client's half."""
+    """Data on a stream. ``last`` closes the client's half."""
 
     stream: int
     data: bytes
@@ -44,7 +45,7 @@ class Data(msgspec.Struct, frozen=True):
 
 
 class Reset(msgspec.Struct, frozen=True):
-    """Report that the client has aborted a stream."""
+    """The client aborted a stream."""
 
     stream: int
 
@@ -54,19 +55,19 @@ class Ping(msgspec.Struct, frozen=True):
 
 
 class GoneAway(msgspec.Struct, frozen=True):
-    """Report that the client opens no more streams."""
+    """The client will not open any more streams."""
 
 
 Event = SynStream | Data | Reset | Ping | GoneAway
 
 
 class SpdyReader:
-    """Parse the bytes of a connection. Raises RemoteProtocolError for input that no SPDY client sends."""
+    """Parser for one connection. Raises RemoteProtocolError on invalid input."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._headers = zlib.decompressobj(zdict=DICTIONARY)
-        self._stream = 0  # of the current data frame
+        self._stream = 0  # stream of the current data frame
         self._remaining = 0
         self._last = False
 
@@ -80,10 +81,10 @@ class SpdyReader:
             if self._remaining:
                 if not self._buffer:
                     return
-                piece = bytes(self._buffer[: min(self._remaining, PIECE_BYTES)])
-                del self._buffer[: len(piece)]
-                self._remaining -= len(piece)
-                yield Data(self._stream, piece, last=self._last and not self._remaining)
+                chunk = bytes(self._buffer[: min(self._remaining, PIECE_BYTES)])
+                del self._buffer[: len(chunk)]
+                self._remaining -= len(chunk)
+                yield Data(self._stream, chunk, last=self._last and not self._remaining)
                 continue
             if len(self._buffer) < 8:
                 return
@@ -96,7 +97,7 @@ class SpdyReader:
                     yield Data(first, b"", last=self._last)
                 continue
             if first >> 16 & 0x7FFF != _VERSION:
-                raise RemoteProtocolError(f"SPDY {first >> 16 & 0x7FFF} is not supported, only 3")
+                raise RemoteProtocolError(f"SPDY version {first >> 16 & 0x7FFF} is not supported, only 3")
             if length > _CONTROL_BYTES_MAX:
                 raise RemoteProtocolError(f"a control frame of {length} bytes is too long")
             if len(self._buffer) < 8 + length:
@@ -110,7 +111,7 @@ class SpdyReader:
             if kind == _SYN_STREAM:
                 stream = struct.unpack(">I", body[:4])[0] & 0x7FFFFFFF
                 yield SynStream(stream, self._decompress_headers(body[10:]), last=bool(flags & _FIN))
-            elif kind == _HEADERS:  # its block must be decompressed: all blocks share one state
+            elif kind == _HEADERS:  # must be decompressed even if unused: all blocks share one zlib state
                 stream = struct.unpack(">I", body[:4])[0] & 0x7FFFFFFF
                 self._decompress_headers(body[4:])
                 if flags & _FIN:
@@ -122,9 +123,9 @@ class SpdyReader:
             elif kind == _GOAWAY:
                 yield GoneAway()
             elif kind not in (_SYN_REPLY, _SETTINGS, _WINDOW_UPDATE):
-                raise RemoteProtocolError(f"SPDY has no frame of type {kind}")
+                raise RemoteProtocolError(f"unknown SPDY frame type {kind}")
         except struct.error as error:
-            raise RemoteProtocolError(f"a SPDY frame of type {kind} is cut short") from error
+            raise RemoteProtocolError(f"a SPDY frame of type {kind} is truncated") from error
 
     def _decompress_headers(self, block: bytes) -> dict[str, str]:
         try:
@@ -135,19 +136,19 @@ class SpdyReader:
             raise RemoteProtocolError(f"a header block has more than {_HEADER_BYTES_MAX} bytes")
         count, position = struct.unpack(">I", decompressed[:4])[0], 4
         if count > _HEADERS_MAX:
-            raise RemoteProtocolError(f"{count} headers are too many")
+            raise RemoteProtocolError(f"too many headers: {count}")
         texts = []
         for _ in range(2 * count):
             length = struct.unpack(">I", decompressed[position : position + 4])[0]
             if position + 4 + length > len(decompressed):
-                raise RemoteProtocolError("a header block is cut short")
+                raise RemoteProtocolError("a header block is truncated")
             texts.append(decompressed[position + 4 : position + 4 + length].decode(errors="replace"))
             position += 4 + length
         return {name.lower(): value for name, value in zip(texts[::2], texts[1::2], strict=True)}
 
 
 class SpdyWriter:
-    """Write the frames of a connection; frames with headers must be sent in the order in which they were made."""
+    """Encoder for one connection. Frames with headers must be sent in the order in which they were encoded."""
 
     def __init__(self) -> None:
         self._headers = zlib.compressobj(zdict=DICTIONARY)
@@ -181,7 +182,7 @@ class SpdyWriter:
 
 
 def _dictionary() -> bytes:
-    """Return the text that both sides prime zlib with (section 2.6.10.1): words with their lengths, then phrases."""
+    """Return the preset zlib dictionary (section 2.6.10.1): length-prefixed words, followed by phrases."""
     words = [
         "options",
         "head",

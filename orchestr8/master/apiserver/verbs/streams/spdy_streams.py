@@ -1,6 +1,6 @@
-"""Serve kubectl's streams over SPDY: exec and attach of versions before 1.30, and port-forward of all versions.
+"""Serve kubectl's SPDY streams: exec and attach before version 1.30, and port-forward in all versions.
 
-The frames are parsed and written in spdy.py.
+spdy.py parses and encodes the frames.
 """
 
 from __future__ import annotations
@@ -22,18 +22,19 @@ _STREAM_TYPES = ("stdin", "stdout", "stderr", "error", "resize")  # the index is
 
 
 class SpdyChannels:
-    """Adapt the bytes of a SPDY connection to the channel messages of exec and attach.
+    """Adapter from a SPDY connection to the channel messages of exec and attach.
 
-    kubectl before 1.30 uses SPDY directly instead of a WebSocket. Each channel is a SPDY stream that the client opens,
-    named by ``streamtype``: error, stdin, stdout, stderr, resize. Here they become the messages of v5.channel.k8s.io,
-    so that commands.py knows only those.
+    kubectl before 1.30 uses SPDY instead of a WebSocket. The client opens one SPDY stream per channel and identifies it
+    with ``streamtype``: error, stdin, stdout, stderr or resize. This class translates them to v5.channel.k8s.io
+    messages, so commands.py only has to handle that protocol.
+
     Source: Kubernetes, ``remotecommand`` version 4.
     """
 
     def __init__(self, socket: ClientSocket) -> None:
         self._socket = socket
         self._reader, self._writer = spdy.SpdyReader(), spdy.SpdyWriter()
-        self._streams: dict[int, int] = {}  # by channel: the number of its SPDY stream
+        self._streams: dict[int, int] = {}  # SPDY stream id by channel
         self._messages: deque[bytes] = deque()
         self._reading = trio.Lock()
         self._closed = False
@@ -47,7 +48,7 @@ class SpdyChannels:
         return self._messages.popleft()
 
     async def send(self, message: bytes) -> None:
-        """Send a message; wait until the client has opened the channel, which it does at the beginning."""
+        """Send a message, first waiting for the client to open the channel, which it does on connecting."""
         channel = message[0]
         while channel not in self._streams:
             async with self._reading:
@@ -56,7 +57,7 @@ class SpdyChannels:
                         raise ClientGone
                     await self._read()
         frames = b""
-        if channel == _ERROR:  # the last message: the output channels end before it
+        if channel == _ERROR:  # this is the last message, so close the output channels first
             outputs = [self._streams[output] for output in (1, 2) if output in self._streams]
             frames = b"".join(self._writer.data(output, b"", last=True) for output in outputs)
         frames += self._writer.data(self._streams[channel], message[1:], last=channel == _ERROR)
@@ -69,12 +70,12 @@ class SpdyChannels:
             return
         try:
             for event in self._reader.feed(data):
-                await self._take(event)
+                await self._handle_event(event)
         except RemoteProtocolError as error:
             self._closed = True
             raise ClientGone from error
 
-    async def _take(self, event: spdy.Event) -> None:
+    async def _handle_event(self, event: spdy.Event) -> None:
         match event:
             case spdy.SynStream():
                 kind = event.headers.get("streamtype", "")
@@ -102,9 +103,10 @@ _QUEUED_MESSAGES = 16
 async def serve_port_forward(socket: ClientSocket, connect: Connect) -> None:
     """Serve the SPDY streams of a port-forward until the client closes the socket or violates the protocol.
 
-    A connection is two streams with one ``requestid``: ``error``, on which the server reports errors, and ``data``. The
-    server ends both: the data stream when the pod has closed the connection, then the error stream. Data from the
-    client waits in a short queue for each connection; while one is full, the socket is not read.
+    Each connection consists of two streams with the same ``requestid``: ``data``, and ``error``, on which the server
+    reports errors. When the pod closes the connection, the server closes the data stream and then the error stream.
+    Client data is buffered in a short queue per connection, and the socket is not read while a queue is full.
+
     Source: Kubernetes, KEP-4006 "Transition from SPDY to WebSockets", and kubectl's ``portforward`` protocol.
     """
     async with trio.open_nursery() as nursery:
@@ -112,16 +114,16 @@ async def serve_port_forward(socket: ClientSocket, connect: Connect) -> None:
         try:
             while (message := await socket.receive()) is not None:
                 for event in tunnel.reader.feed(message):
-                    await tunnel.take(event)
+                    await tunnel.handle_event(event)
         except RemoteProtocolError as error:
-            get_logger().info("a port-forward violated its protocol", why=error.message)
+            get_logger().info("port-forward protocol error", why=error.message)
         except ClientGone:
             pass
         nursery.cancel_scope.cancel()
 
 
 class _Connection:
-    """Hold one forwarded connection; ``data`` and ``error`` are the numbers of its streams, 0 until they are open."""
+    """One forwarded connection. ``data`` and ``error`` are its stream ids, or 0 until they are opened."""
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -141,7 +143,7 @@ class _Connection:
 
 
 class _Tunnel:
-    """Handle the SPDY events of one WebSocket."""
+    """Handler for the SPDY events of one socket."""
 
     def __init__(self, socket: ClientSocket, connect: Connect, nursery: trio.Nursery) -> None:
         self.reader = spdy.SpdyReader()
@@ -154,7 +156,7 @@ class _Tunnel:
         self._sending = trio.StrictFIFOLock()
         self._limiter = trio.CapacityLimiter(limits.PORT_FORWARD_CONNECTIONS)
 
-    async def take(self, event: spdy.Event) -> None:
+    async def handle_event(self, event: spdy.Event) -> None:
         match event:
             case spdy.SynStream():
                 await self._open(event)
@@ -168,7 +170,7 @@ class _Tunnel:
                 await self._send(self._writer.ping(event.number))
 
     async def _send(self, frame: bytes) -> None:
-        async with self._sending:  # without a WebSocket around it, nothing else keeps connections from writing at once
+        async with self._sending:  # with plain SPDY, nothing else serialises the connections' writes
             await self._socket.send(frame)
 
     async def _open(self, event: spdy.SynStream) -> None:
@@ -196,14 +198,14 @@ class _Tunnel:
     async def _data(self, event: spdy.Data) -> None:
         connection = self._by_stream.get(event.stream)
         if connection is None or event.stream != connection.data:
-            return  # the pod has closed the connection, or the client ends its half of an error stream
+            return  # the pod closed the connection, or the client is closing an error stream
         try:
             if event.data:
                 await connection.inbox.send(event.data)
             if event.last:
                 connection.inbox.close()
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            return  # the connection has just ended
+            return  # the connection has just closed
 
     async def _run(self, request: str, connection: _Connection) -> None:
         async def send(data: bytes) -> None:
@@ -215,7 +217,7 @@ class _Tunnel:
                 async with self._limiter:
                     failure = await self._connect(connection.port, connection.receive, send)
                 await self._send(self._writer.data(connection.data, b"", last=True))
-            # The error stream also ends after a reset of the data stream: kubectl always waits for its end.
+            # Close the error stream even after a reset of the data stream, because kubectl always waits for that.
             message = f"error forwarding port {connection.port}: {failure}" if failure else ""
             await self._send(self._writer.data(connection.error, message.encode(), last=True))
         except* ClientGone:
