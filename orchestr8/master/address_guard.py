@@ -74,9 +74,8 @@ async def resolve(host: str, port: int, guard: AddressGuard | None) -> list[tupl
     found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     if guard is not None:
         for family, *_, sockaddr in found:
-            if reason := guard.refusal(parse_address(str(sockaddr[0]).partition("%")[0])) or _describe_if_local(
-                family, sockaddr
-            ):
+            address = parse_address(str(sockaddr[0]).partition("%")[0])
+            if reason := guard.refusal(address) or _describe_if_local(family, sockaddr):
                 raise AddressRefused(reason)
     return [(family, sockaddr) for family, *_, sockaddr in found]
 

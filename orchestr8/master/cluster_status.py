@@ -92,7 +92,7 @@ class ClockChecks:
         behind.
         """
         requested_at = self._clock.now()
-        responses = [msgspec.convert(answer, ClockAnswer) for answer in await self._ask_masters(CLOCK_METHOD)]
+        responses = [msgspec.convert(response, ClockAnswer) for response in await self._ask_masters(CLOCK_METHOD)]
         now = self._clock.now()
         ahead = {each.master: ahead_seconds(each.at, requested_at.timestamp(), now.timestamp()) for each in responses}
         ahead[self._me] = 0.0
@@ -219,8 +219,8 @@ class ClusterStatus:
         return measured
 
     async def _fetch_peer_problems(self) -> None:
-        for answer in await self._nodes.workers.ask_masters(OWN_PROBLEMS_METHOD):
-            own = msgspec.convert(answer, OwnProblems)
+        for response in await self._nodes.workers.ask_masters(OWN_PROBLEMS_METHOD):
+            own = msgspec.convert(response, OwnProblems)
             self._peer_problems[own.master] = own.problems
 
     async def _handle_problems(self, _peer: RpcPeer, _params: Any) -> Any:

@@ -48,29 +48,29 @@ class ClusterDoctor:
         if self._round.locked():
             raise TooManyRequests("this master is already checking all hosts for another client")
         async with self._round:
-            answers = await self._check_hosts()
+            results = await self._check_hosts()
         known = msgspec.convert((await status())["problems"], list[Problem])
-        return doctor_report(answers, self._ports(), known)
+        return doctor_report(results, self._ports(), known)
 
     async def _check_hosts(self) -> list[HostAnswer]:
-        answers: list[HostAnswer] = []
+        results: list[HostAnswer] = []
 
-        async def ask(role: str, name: str) -> None:
+        async def check_host(role: str, name: str) -> None:
             if (role, name) == ("master", self._store.node_id):
                 found = None
                 with trio.move_on_after(_LOCAL_TIMEOUT_SECONDS):
                     found = await self._examine()
-                answers.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
+                results.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
                 return
             open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
-            answers.append(await exchange.ask(role, name, open_stream(name, METHOD, {}), self._clock))
+            results.append(await exchange.ask(role, name, open_stream(name, METHOD, {}), self._clock))
 
         async with trio.open_nursery() as nursery:
             for name in self._masters():
-                nursery.start_soon(ask, "master", name)
+                nursery.start_soon(check_host, "master", name)
             for node in self._store.view().list(Node):
-                nursery.start_soon(ask, "node", node.metadata.name)
-        return sorted(answers, key=lambda each: (each.role, each.name))
+                nursery.start_soon(check_host, "node", node.metadata.name)
+        return sorted(results, key=lambda each: (each.role, each.name))
 
     async def _examine(self) -> Examination:
         others = (each for each in self._ports() if each.host != self._store.node_id)

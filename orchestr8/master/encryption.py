@@ -92,7 +92,7 @@ class StateEncryption:
 
     async def status(self, me: str, view: View, ask_masters: Callable[[str], Awaitable[list[Any]]]) -> dict[str, Any]:
         """Return ``status_json`` for all masters. For ``ask_masters``, see WorkerSessions.ask_masters."""
-        responses = [msgspec.convert(answer, EncryptionAnswer) for answer in await ask_masters(ENCRYPTION_METHOD)]
+        responses = [msgspec.convert(response, EncryptionAnswer) for response in await ask_masters(ENCRYPTION_METHOD)]
         generations = {me: self.generation, **{each.master: each.generation for each in responses}}
         return status_json(wanted_generation(view), dict(sorted(generations.items())))
 

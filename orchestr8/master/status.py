@@ -245,7 +245,8 @@ def _unencrypted_nodes(nodes: Sequence[Node]) -> list[str]:
 def _network_summary(mode: str, encrypted: bool, message: str, mtus: Sequence[int], unencrypted: Sequence[str]) -> str:
     size = f", MTU {min(mtus)}" if mtus else ""
     if encrypted and unencrypted:
-        return f"{_MODE_NAMES[mode]}{size}; traffic between nodes is NOT YET encrypted everywhere: {', '.join(unencrypted)}"
+        pending = ", ".join(unencrypted)
+        return f"{_MODE_NAMES[mode]}{size}; traffic between nodes is NOT YET encrypted everywhere: {pending}"
     if encrypted:
         return f"{_MODE_NAMES[mode]}, encrypted{size}" + (f"; {message}" if message else "")
     return f"{_MODE_NAMES[mode]}{size}; traffic between nodes is NOT encrypted: {message}"

@@ -23,7 +23,7 @@ _scope: ContextVar[trio.CancelScope | None] = ContextVar("request", default=None
 class RequestDeadline:
     """Timeout for one request. Like trio.fail_after, the block raises trio.TooSlowError."""
 
-    __slots__ = ("_patience", "_scope", "_token")
+    __slots__ = ("_patience_token", "_scope", "_token")
 
     def __enter__(self) -> None:
         self._scope = trio.CancelScope(relative_deadline=limits.HTTP_REQUEST_SECONDS).__enter__()

@@ -75,7 +75,7 @@ class ObjectClient:
         return target, {**manifest.document, "metadata": metadata}
 
     async def find(self, target: ResourceTarget) -> Document | None:
-        """Return the object, or None if it does not exist. Raises Refused."""
+        """Return the object, or None if it does not exist. Raises RequestRejected."""
         try:
             return await self.request("GET", target) if target.name else None
         except Refused as error:
@@ -94,7 +94,7 @@ class ObjectClient:
     async def request(
         self, method: str, target: ResourceTarget, body: Any = None, content_type: str = JSON, /, **query: str
     ) -> Document:
-        """Send a request and return the decoded response. Raises Refused."""
+        """Send a request and return the decoded response. Raises RequestRejected."""
         data = b"" if body is None else msgspec.json.encode(body)
         query_string = urlencode({name: value for name, value in query.items() if value})
         response = await self._send(method, path_of(target), query_string, data, content_type)

@@ -70,10 +70,10 @@ class PodCertificateService:
                 await self._write(TransactionStep((unchanged(stored),), (Delete(key_of(stored)),)))
             stored = with_metadata(desired, uid=self._names.uid(), creation_timestamp=to_seconds(now))
             await self._write(TransactionStep((unchanged(stored),), (put(stored),)))
-        answer, status = find_condition(stored, *ANSWERS), stored.status
+        decision, status = find_condition(stored, *ANSWERS), stored.status
         return {
-            "state": answer.type if answer is not None else PENDING,
-            "message": f"{answer.reason}: {answer.message}" if answer is not None else "",
+            "state": decision.type if decision is not None else PENDING,
+            "message": f"{decision.reason}: {decision.message}" if decision is not None else "",
             "chain": status.certificate_chain or "",
             "refresh_seconds": ((status.begin_refresh_at or now) - now).total_seconds(),
         }

@@ -127,8 +127,8 @@ class NodeService:
 
     async def usage(self) -> dict[str, NodeUsage]:
         """Return the usage of every node, collected from all masters that respond."""
-        answers = await self.workers.ask_masters("master.usage")
-        reported = [msgspec.convert(answer, dict[str, NodeUsage]) for answer in answers]
+        responses = await self.workers.ask_masters("master.usage")
+        reported = [msgspec.convert(response, dict[str, NodeUsage]) for response in responses]
         return newest_usage([self._usages.current(trio.current_time()), *reported])
 
     async def run(self) -> None:
@@ -214,9 +214,9 @@ class NodeService:
         request = msgspec.convert(params, reports.EventsParams)
         self._check_registered(name)
         view, now = self._store.view(), self._clock.now()
-        existing = [said for said in request.events if reports.check_own(view, name, said.regarding)]
+        existing = [event for event in request.events if reports.check_own(view, name, event.regarding)]
         await self._write_all(
-            [("", functools.partial(self._event_step, said=said, node=name, now=now)) for said in existing]
+            [("", functools.partial(self._event_step, event=event, node=name, now=now)) for event in existing]
         )
         return {}
 
@@ -259,11 +259,11 @@ class NodeService:
                 return rejected
         for uid, decide in remaining:
             try:
-                answer = await self._write(decide)
+                rejection = await self._write(decide)
             except _CONFLICTS as error:
-                answer = RefusedReport(uid, error.code, error.message)
-            if answer is not None:
-                rejected.append(answer)
+                rejection = RefusedReport(uid, error.code, error.message)
+            if rejection is not None:
+                rejected.append(rejection)
         return rejected
 
     async def _write(self, decide: StepDecider) -> RefusedReport | None:
@@ -288,8 +288,8 @@ class NodeService:
             self._feeds.remember_report(node, decided.pod, decided.status)
         return decided
 
-    def _event_step(self, view: View, said: EventReport, node: str, now: dt.datetime) -> TransactionStep | None:
-        return event_write(view, said, component="kubelet", host=node, now=now, uid=self._names.uid())
+    def _event_step(self, view: View, event: EventReport, node: str, now: dt.datetime) -> TransactionStep | None:
+        return event_write(view, event, component="kubelet", host=node, now=now, uid=self._names.uid())
 
     def _check_registered(self, name: str) -> None:
         if self._store.view().get(Node, "", name) is None:

@@ -140,11 +140,11 @@ class WorkerSessions:
 
     async def ask_masters(self, method: str, params: Any = None) -> list[Any]:
         """Call ``method`` on the other masters and return their responses, skipping those that time out or fail."""
-        answers: list[Any] = []
+        responses: list[Any] = []
 
         async def call_master(link: PeerConnection) -> None:
             try:
-                answers.append(await link.call(method, params))
+                responses.append(await link.call(method, params))
             except Orchestr8Error:
                 return  # the master is shutting down or runs an older version
 
@@ -152,7 +152,7 @@ class WorkerSessions:
             async with trio.open_nursery() as nursery:
                 for link in list(self._links.values()):
                     nursery.start_soon(call_master, link)
-        return answers
+        return responses
 
     async def on_connection(self, connection: PeerConnection) -> None:
         """Track an accepted connection until it closes, if it is from a worker. Called for every connection."""
@@ -260,10 +260,10 @@ class WorkerSessions:
         while True:
             changed = self._changed
             with trio.move_on_after(_REPORT_TIMEOUT_SECONDS) as timeout:
-                answer = msgspec.convert(await link.call("master.nodes", self._own_report()), ReportParams)
+                response = msgspec.convert(await link.call("master.nodes", self._own_report()), ReportParams)
             if timeout.cancelled_caught:
                 raise Unavailable(f"master {name} is not responding")
-            self._merge_report(answer)
+            self._merge_report(response)
             with trio.move_on_at(next_tick(limits.HEARTBEAT_SECONDS)):
                 await changed.wait()
             while not (is_poller or changed.is_set() or link.closed_reason) and self._heartbeats.is_linked(

@@ -60,11 +60,11 @@ class UsageCache:
         return {node: usage for node, (reported_at, usage) in self._reported.items() if _is_fresh(reported_at, now)}
 
 
-def newest_usage(answers: Iterable[Mapping[str, NodeUsage]]) -> dict[str, NodeUsage]:
+def newest_usage(reports: Iterable[Mapping[str, NodeUsage]]) -> dict[str, NodeUsage]:
     """Return the newest usage of each node. After a node switches masters, both report it for a while."""
     newest: dict[str, NodeUsage] = {}
-    for answer in answers:
-        for node, usage in answer.items():
+    for report in reports:
+        for node, usage in report.items():
             if node not in newest or newest[node].at < usage.at:
                 newest[node] = usage
     return newest

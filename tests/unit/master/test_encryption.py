@@ -98,5 +98,5 @@ def test_which_key_is_due(own: int, wanted: int, up_seconds: float, expected: in
 
 def test_status_says_who_is_behind() -> None:
     assert status_json(1, {"m1": 1, "m2": 1})["line"] == "encrypted, key 1"
-    assert status_json(2, {"m1": 2, "m2": 1})["line"] == "encrypted; m2 not yet under key 2"
-    assert status_json(1, {"m1": 1, "m2": 0})["line"].startswith("in the clear on m2")
+    assert status_json(2, {"m1": 2, "m2": 1})["line"] == "encrypted; m2 not yet using key 2"
+    assert status_json(1, {"m1": 1, "m2": 0})["line"].startswith("unencrypted on m2")

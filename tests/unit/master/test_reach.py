@@ -78,7 +78,7 @@ def test_the_answer_says_which_side_closes_and_what_is_open_to_the_outside():
 
 
 @pytest.mark.parametrize(
-    ("how", "words"), [({"host": True}, "network of its node"), ({"running": False}, "no address")]
+    ("how", "words"), [({"host": True}, "uses the host network"), ({"running": False}, "no IP address")]
 )
 def test_a_pod_without_an_address_of_its_own_is_refused(how, words):
     with pytest.raises(BadRequest, match=words):

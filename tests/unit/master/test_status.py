@@ -213,7 +213,7 @@ def test_the_network_line_says_plainly_that_traffic_is_not_encrypted() -> None:
     answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(Node(metadata=ObjectMeta(name="w1"), status=said)))
     assert answer["network"]["encrypted"] is False
     assert answer["network"]["line"] == (
-        "routes on one segment, VXLAN across segments, packets of 1450 bytes; traffic between nodes is NOT encrypted:"
+        "routes within a segment, VXLAN across segments, MTU 1450; traffic between nodes is NOT encrypted:"
         " not every node has WireGuard: w1 (no module)"
     )
 

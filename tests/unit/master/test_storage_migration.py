@@ -74,7 +74,7 @@ async def test_a_built_in_resource_needs_nothing() -> None:
 async def test_a_definition_may_come_after_its_migration(autojump_clock: object) -> None:
     api = Api()
     async with migrating(api, GROUP, "crontabs"):
-        await until_state(api, "Running", "no such resource")
+        await until_state(api, "Running", "does not store this resource")
         await define(api)
         await until_state(api, "Succeeded")
 
@@ -85,5 +85,5 @@ async def test_the_status_of_an_unknown_resource_is_open_for_a_minute(autojump_c
     async with migrating(api, "", "secretz"):
         await trio.sleep(45)
         await api.made("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)
-        await until_state(api, "Failed", "no such resource")
+        await until_state(api, "Failed", "does not store this resource")
         assert (await api.call("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)).status == 422

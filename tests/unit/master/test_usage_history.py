@@ -41,10 +41,10 @@ async def test_what_cannot_be_asked_is_unknown_with_the_reason(autojump_clock):
         s.older.add("w1")
         s.silent.add("w2")
         older, silent = (await s.api.made("GET", f"{USAGE}/nodes"))["items"]
-        assert "older version" in older["unknown"] and "does not answer" in silent["unknown"]
+        assert "older version" in older["unknown"] and "did not respond" in silent["unknown"]
         assert "cpuCores" not in older
         s.api.store.put(msgspec.structs.replace(pod(), spec=msgspec.structs.replace(pod().spec, node_name=None)))
-        assert (await s.api.made("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod has no node yet"
+        assert (await s.api.made("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod is not scheduled yet"
 
 
 async def test_rights_are_those_of_the_metrics_and_bad_input_is_refused(autojump_clock):
@@ -57,5 +57,5 @@ async def test_rights_are_those_of_the_metrics_and_bad_input_is_refused(autojump
             assert (await s.api.call("GET", f"{USAGE}/{path}")).status == status
         for number in range(limits.USAGE_HISTORY_POINTS // 1440 + 1):
             s.api.store.put(Pod(metadata=ObjectMeta(name=f"p{number}", namespace="default"), spec=pod().spec))
-        assert "give a longer step" in (await s.api.call("GET", f"{USAGE}/pods")).value["message"]
+        assert "use a longer step" in (await s.api.call("GET", f"{USAGE}/pods")).value["message"]
         assert (await s.api.call("GET", f"{USAGE}/pods?step=60")).status == 200

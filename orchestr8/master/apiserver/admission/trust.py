@@ -35,11 +35,11 @@ def check_trust(request: AdmissionRequest) -> tuple[str, ...]:
         elif new.status != old.status:
             _check_permission(request, "sign", new.spec.signer_name)
             with _as_field_error(request, "status.certificateChain"):
-                _check_issued(new, request.context.now)
+                _check_issued_certificate(new, request.context.now)
     return ()
 
 
-def _check_issued(request: PodCertificateRequest, now: dt.datetime) -> None:
+def _check_issued_certificate(request: PodCertificateRequest, now: dt.datetime) -> None:
     status = request.status
     if not status.certificate_chain:
         return

@@ -30,7 +30,7 @@ from orchestr8.master.apiserver.transport.websocket import RawSocket
 class StreamWriter:
     """Writer of one streaming response. Kept small, because thousands of watches may be open."""
 
-    __slots__ = ("_client", "_failure", "_head", "_http", "_response", "_sending", "_takes_chunks")
+    __slots__ = ("_can_send_now", "_client", "_failure", "_head", "_http", "_response", "_sending")
 
     def __init__(self, client: ClientStream, http: h11.Connection, response: StreamResponse | RelayedResponse) -> None:
         self._client = client

@@ -172,7 +172,7 @@ async def test_an_apply_without_room_for_its_managers_names_them(api: Api) -> No
     config = _named(apiVersion="v1", kind="ConfigMap", data=_keys(65_000))
     path = f"{CORE}/configmaps/x?fieldManager=test"
     answer = await api.call("PATCH", path, config, content_type="application/apply-patch+yaml")
-    assert answer.status == 422 and "of them are metadata.managedFields" in answer.value["message"]
+    assert answer.status == 422 and "metadata.managedFields accounts for" in answer.value["message"]
 
 
 async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **how: Any) -> tuple[float, Answered]:

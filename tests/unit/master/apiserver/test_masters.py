@@ -82,7 +82,7 @@ async def test_the_certificate_of_a_removed_master_is_nobodys(api: Api) -> None:
     removed = ClientCertificate("system:master:m9", ("system:masters-internal",))
     assert (await api.call("GET", "/version", who=present)).status == 200
     refused = await api.call("GET", "/version", who=removed)
-    assert refused.status == 401 and "no master of this cluster" in refused.value["message"]
+    assert refused.status == 401 and "no longer) a master of this cluster" in refused.value["message"]
 
 
 async def test_our_own_command_line_is_told_with_every_answer_whether_masters_have_moved(api: Api) -> None:

@@ -145,7 +145,7 @@ async def test_who_speaks_http_without_tls_is_told_so(authority: ca.Authority) -
             answer = b""
             while data := await tcp.receive_some(65536):
                 answer += data
-        assert answer.startswith(b"HTTP/1.0 400 ") and b"HTTPS only" in answer
+        assert answer.startswith(b"HTTP/1.0 400 ") and b"only accepts HTTPS" in answer
 
 
 async def test_old_tls_is_refused(authority: ca.Authority, tmp_path: Path) -> None:

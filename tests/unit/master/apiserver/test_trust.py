@@ -84,7 +84,7 @@ async def test_a_certificate_fits_its_request_and_stays(api: Api) -> None:
     assert "requested public key" in await answer(issued(stubPKCS10Request=pod_signer.stub_request()))
     assert "3600 to 86400 seconds" in await answer(issued(maxExpirationSeconds=86_401))
     assert "within 5 minutes" in await answer(pod_signer.issue(AUTHORITY, request, now - dt.timedelta(hours=1)))
-    assert "those of the first" in await answer(issued(maxExpirationSeconds=7_200) | {"notAfter": good["notAfter"]})
+    assert "must match the first" in await answer(issued(maxExpirationSeconds=7_200) | {"notAfter": good["notAfter"]})
     assert "condition Issued" in await answer(good | {"conditions": []})
     assert await answer(good) == ""
     assert "immutable" in await answer(issued(maxExpirationSeconds=7_200))

@@ -72,10 +72,10 @@ async def test_another_node_is_asked_when_one_has_lost_the_part_or_is_away(autoj
 async def test_nobody_has_it_is_told_and_a_part_of_no_image_is_never_handed_on(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1", holder([])):
         await settled(made)
-        with pytest.raises(Unavailable, match="there is none"):
+        with pytest.raises(Unavailable, match="no node has it"):
             await fetched(made, "w2", "m1")
         made.store.put(image(on=(LoadedOn(node="w2", state="Loaded"), LoadedOn(node="w1", state="Fetching"))))
-        with pytest.raises(Unavailable, match="there is none"):  # neither of itself nor of one that has yet to get it
+        with pytest.raises(Unavailable, match="no node has it"):  # neither of itself nor of one that has yet to get it
             await fetched(made, "w2", "m1")
 
 

@@ -51,7 +51,7 @@ async def test_a_mirror_is_bound_to_who_asks_and_brings_no_token() -> None:
         (static(volumes=[{"name": "v", "secret": {"secretName": "s"}}]), "spec.volumes"),
         (static(imagePullSecrets=[{"name": "s"}]), "spec.imagePullSecrets"),
         (static(serviceAccount="admin"), "spec.serviceAccountName"),
-        (static("web-0"), "ends with"),
+        (static("web-0"), "must end with"),
         (static("taken-w1"), "another pod"),
         (static(namespace="nowhere"), "does not exist"),
         (static(namespace="strict", hostNetwork=True), "PodSecurity"),

@@ -140,7 +140,7 @@ async def test_a_node_may_not_give_itself_labels_that_users_rely_on(autojump_clo
 
 async def test_a_node_may_not_register_under_another_name(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
-        with pytest.raises(Forbidden, match="certificate is node w1's"):
+        with pytest.raises(Forbidden, match="certificate belongs to node w1"):
             await register(worker, sent_node("w2"))
         assert get(made, Node, "w2", "") is None
 

@@ -61,7 +61,7 @@ def test_a_token_ends_with_what_it_is_bound_to_even_if_that_is_made_anew(kind, l
     others = [each for each in ALL if each is not lost]
     service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, lost), NOW)
     anew = [with_metadata(lost, uid="uid-new")] if comes_back else []
-    with pytest.raises(Unauthenticated, match="is gone"):
+    with pytest.raises(Unauthenticated, match="was deleted"):
         service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *anew), NOW)
 
 

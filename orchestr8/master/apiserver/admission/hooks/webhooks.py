@@ -104,8 +104,8 @@ async def call_validating_webhooks(deps: ApiDeps, view: View, review: AdmissionR
         async with limiter:
             try:
                 responses[index] = await _call_and_check(deps, webhook, converted)
-            except HttpError as refusal:
-                errors[index] = refusal
+            except HttpError as error:
+                errors[index] = error
 
     with extend_deadline(max(_timeout_seconds(webhook) for webhook, _ in calls)):
         async with trio.open_nursery() as nursery:

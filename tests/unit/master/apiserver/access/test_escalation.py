@@ -61,7 +61,7 @@ async def test_what_one_has_one_may_give(api: Api, path: str, body: dict[str, An
     answer = await api.call("POST", path, body, who=VERA)
     assert answer.status == (403 if beyond else 201)
     if beyond:
-        assert answer.value["message"].endswith(f'rights that user "vera" does not have, such as: {beyond}')
+        assert answer.value["message"].endswith(f'permissions that user "vera" does not have, such as: {beyond}')
 
 
 @pytest.mark.parametrize(

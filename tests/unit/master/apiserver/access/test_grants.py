@@ -171,4 +171,4 @@ def test_whoever_has_all_rights_by_a_binding_is_an_administrator() -> None:
 
 def test_a_refusal_tells_of_bindings_whose_role_is_not_there() -> None:
     message = refusal_message(VERA, LIST, state_with(binding("veiw")).view())
-    assert message.endswith('; there is no such role: ClusterRoleBinding "b" of ClusterRole "veiw"')
+    assert message.endswith('; these bindings refer to a missing role: ClusterRoleBinding "b" of ClusterRole "veiw"')

@@ -95,7 +95,7 @@ async def test_who_waits_too_long_or_behind_too_many_is_refused_before_anything_
             nursery.start_soon(ask, 1.0)
     # One computed at once, one was called for the next round, 50 waited: there was no room for the last.
     assert "50 requests waiting" in refused[0]
-    assert refused[1:] and all("too much to do" in message for message in refused[1:])
+    assert refused[1:] and all("is overloaded" in message for message in refused[1:])
     assert len(begun) + len(refused) == limits.HTTP_QUEUE_PER_USER + 3
     assert begun[-1] - begun[0] <= limits.HTTP_QUEUE_SECONDS + 1
     await turns.run(ALICE, request(0))

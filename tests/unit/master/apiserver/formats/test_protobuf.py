@@ -123,14 +123,14 @@ CONTAINER = field(1, b"main")
         (field(4, b"30"), "spec.terminationGracePeriodSeconds: expected an integer"),
         (field(7, field(1, b"disk") + field(2, 1)), "spec.nodeSelector: expected bytes"),
         (field(1, field(2, field(2, field(1, 1)))), r"spec.volumes\[0\].emptyDir.medium: expected bytes"),
-        (b"\x0a\x05ab", "spec: it ends in the middle of a field"),
+        (b"\x0a\x05ab", "spec: the data ends in the middle of a field"),
         (b"\x0b", "spec: unknown wire type"),
         (b"\x08" + b"\xff" * 11, "spec: a number is too long"),
-        (b"\x08\xff", "spec: it ends in the middle of a number"),
+        (b"\x08\xff", "spec: the data ends in the middle of a number"),
     ],
 )
 def test_what_cannot_be_read_is_refused_by_its_place(spec: bytes, complaint: str) -> None:
-    with pytest.raises(BadRequest, match=f"cannot be read at {complaint}"):
+    with pytest.raises(BadRequest, match=f"invalid protobuf body at {complaint}"):
         protobuf.decode(enveloped("v1", "Pod", field(2, spec)))
 
 

@@ -143,13 +143,13 @@ async def test_status_headers_and_redirects_of_the_pod_come_back(api: Api) -> No
     [
         ("pods/none", 404, 'pods "none" not found'),
         ("services/none:80", 404, 'services "none" not found'),
-        ("pods/ftp:web:80", 400, "'ftp:web:80' is nothing to proxy to"),
-        ("pods/web:http", 400, "'http' is no port of a pod"),
-        ("pods/web:99", 503, f"port 99 of pod default/web does not answer: connect to {ADDRESS}:99 inside the pod"),
-        ("pods/https:web:80", 503, "port 80 of pod default/web does not answer"),
+        ("pods/ftp:web:80", 400, "'ftp:web:80' is not a valid proxy target"),
+        ("pods/web:http", 400, "'http' is not a valid pod port"),
+        ("pods/web:99", 503, f"port 99 of pod default/web is not responding: connect to {ADDRESS}:99 inside the pod"),
+        ("pods/https:web:80", 503, "port 80 of pod default/web is not responding"),
         ("pods/new", 503, "pod new is not running. Current status=Pending"),
         ("services/web:82", 503, "service web has no port 82, only http:80, other:81, tls:443"),
-        ("services/web", 503, "service web has no port without a name"),
+        ("services/web", 503, "service web has no unnamed port"),
     ],
 )
 async def test_where_nobody_answers_a_status_says_why(api: Api, where: str, status: int, message: str) -> None:

@@ -197,8 +197,8 @@ async def test_the_newest_protocol_that_both_speak_is_chosen(offered: str, chose
 @pytest.mark.parametrize(
     ("request_", "message"),
     [
-        (exec_request(upgrade=False), "exec needs a WebSocket"),
-        (exec_request(offered="v1.channel.k8s.io"), "v1.channel.k8s.io is spoken here"),
+        (exec_request(upgrade=False), "exec requires a WebSocket"),
+        (exec_request(offered="v1.channel.k8s.io"), "v1.channel.k8s.io is supported"),
         (exec_request("stdout=true"), "at least 1 command"),
         (exec_request("command=ls"), "at least one of stdin, stdout, stderr"),
         (exec_request("command=ls&stdout=true&container=z"), "container z is not valid for pod p"),
@@ -285,7 +285,7 @@ async def test_a_command_that_fails_tells_its_exit_code_as_a_cause() -> None:
     ("worker", "reason", "message"),
     [
         ("error", "InternalError", "no such file: lss"),
-        ("cut", "InternalError", "the worker ended the stream before the command"),
+        ("cut", "InternalError", "the worker closed the stream before the command finished"),
         ("unavailable", "ServiceUnavailable", "node w1 is not connected"),
     ],
 )

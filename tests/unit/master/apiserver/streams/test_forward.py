@@ -288,8 +288,8 @@ async def test_a_closed_channel_ends_the_clients_half_and_the_last_one_the_socke
 @pytest.mark.parametrize(
     ("asked", "of", "error", "message"),
     [
-        (request(upgrade=False), pod(), HttpError, "port-forward needs a WebSocket"),
-        (request("v1.other"), pod(), HttpError, "none of v1.other is spoken here"),
+        (request(upgrade=False), pod(), HttpError, "port-forward requires a WebSocket"),
+        (request("v1.other"), pod(), HttpError, "none of v1.other is supported"),
         (request("v4.channel.k8s.io"), pod(), BadRequest, "ports is required"),
         (request("v4.channel.k8s.io", "ports=http"), pod(), BadRequest, "ports=http"),
         (request("v4.channel.k8s.io", "ports=0"), pod(), BadRequest, "ports=0"),

@@ -97,7 +97,7 @@ async def test_port_forward_is_the_tunnel_without_a_websocket(autojump_clock: Mo
         await client.until(lambda: {1, 3} <= client.ended)
         client.leave()
     assert client.got[3] == b"hello"
-    with pytest.raises(HttpError, match="none of v9 is spoken here"):
+    with pytest.raises(HttpError, match="none of v9 is supported"):
         await forward(deps(state_with(pod()), workers), target, request("", "v9"))
 
 

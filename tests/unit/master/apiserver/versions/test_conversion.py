@@ -168,7 +168,7 @@ async def test_an_object_that_grew_too_large_is_not_kept(api: Api) -> None:
     async with webhook(padded) as hook:
         await define_converted(api, hook)
         refused = await api.call("POST", V1, old())
-    assert refused.status == 500 and f"at most {limits.OBJECT_BYTES}" in refused.value["message"]
+    assert refused.status == 500 and f"the limit is {limits.OBJECT_BYTES}" in refused.value["message"]
     assert (await api.made("GET", V2))["items"] == []
 
 
@@ -261,7 +261,7 @@ def _said(objects: Any, uid: str = "u", **result: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("answer", "why"),
     [
-        ([], "no ConversionReview"),
+        ([], "not a ConversionReview"),
         (_said([GOOD], uid="other"), "response.uid"),
         (_said([], status="Failed", message="what is a port?"), "what is a port?"),
         (_said(None), "expected 1 converted objects, got 0"),
