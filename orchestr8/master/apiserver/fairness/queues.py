@@ -220,7 +220,7 @@ class FairQueues:
             request.expected_seconds = 0.0
 
     def charge(self, flow: RequestFlow, seconds: float) -> None:
-        """Charge CPU time, from any thread, to a user and its priority level."""
+        """Charge a user and its priority level for CPU time, including time spent in worker threads."""
         level = flow.level
         (self._queues.get(level) or self._add_queue(level)).shares.charge(flow.distinguisher or flow.user, seconds)
         self._shares.charge(level, seconds / (level.weight if type(level) is ConfiguredLevel else _WEIGHTS[level]))

@@ -195,7 +195,7 @@ async def test_an_object_that_fits_only_once_is_taken(api: Api, apply: Apply) ->
         ('"containers": [', '"containers": 5, "x": [', "spec.template.spec.containers: expected list, got integer"),
         ('"Deployment"', '"deployment"', "this cluster serves no deployment of apps/v1; did you mean Deployment?"),
         ('"apps/v1"', '"apps/v1beta2"', "this cluster serves no Deployment of apps/v1beta2; it serves apps/v1"),
-        ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status': must not contain '/'"),
+        ('"name": "web"', '"name": "web/status"', "metadata.name 'web/status': a name is no path"),
     ],
 )
 async def test_what_was_mistyped_is_named(apply: Apply, before: str, after: str, message: str) -> None:

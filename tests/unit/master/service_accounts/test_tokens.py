@@ -109,5 +109,5 @@ def test_what_no_token_is_given_for(spec, error, message):
 
 def test_no_account_gets_a_token_of_anothers_pod():
     other = ServiceAccount(metadata=ObjectMeta(name="api", namespace="prod", uid="uid-api"))
-    with pytest.raises(Invalid, match='runs with "web"'):
+    with pytest.raises(Invalid, match='runs as "web"'):
         issued(bound_to("Pod", "web-1"), other)
