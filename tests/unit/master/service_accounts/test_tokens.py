@@ -61,7 +61,7 @@ def test_a_token_ends_with_what_it_is_bound_to_even_if_that_is_made_anew(kind, l
     others = [each for each in ALL if each is not lost]
     service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, lost), NOW)
     anew = [with_metadata(lost, uid="uid-new")] if comes_back else []
-    with pytest.raises(Unauthenticated, match="is gone"):
+    with pytest.raises(Unauthenticated, match="was deleted"):
         service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *anew), NOW)
 
 
@@ -109,5 +109,5 @@ def test_what_no_token_is_given_for(spec, error, message):
 
 def test_no_account_gets_a_token_of_anothers_pod():
     other = ServiceAccount(metadata=ObjectMeta(name="api", namespace="prod", uid="uid-api"))
-    with pytest.raises(Invalid, match='runs with "web"'):
+    with pytest.raises(Invalid, match='runs as "web"'):
         issued(bound_to("Pod", "web-1"), other)
